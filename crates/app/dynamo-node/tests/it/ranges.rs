@@ -159,6 +159,23 @@ fn a_multi_get_makes_progress_within_its_size_limit_and_the_reply_memory() {
 }
 
 #[test]
+fn a_multi_get_starts_half_of_1000_keys_without_waiting_unless_the_values_are_large() {
+    for (value_bytes, second_batch) in [(256, 496), (64 << 10, 8)] {
+        let (asked, gets) = std::sync::mpsc::channel();
+        let mut count = 0;
+        // The first get of the second batch fails, so no third batch begins.
+        let node = FakeNode::start(move |_| {
+            count += 1;
+            asked.send(()).unwrap();
+            Some(if count == 9 { BUSY } else { object(1, value_bytes) })
+        });
+        let body = multi_get(node.address, "b?timeout_ms=60000", json!(vec!["k"; 1000])).json();
+        assert_eq!(column(&body, "/key"), json!(vec!["k"; 8]));
+        assert_eq!(gets.try_iter().count(), 8 + second_batch);
+    }
+}
+
+#[test]
 fn invalid_requests_and_an_unfinished_index_have_their_own_errors() {
     let reason = RangeRefusal::IndexBuilding;
     let node = FakeNode::start(move |_| Some(Reply::RangeRefused { reason, detail: "".into() }));

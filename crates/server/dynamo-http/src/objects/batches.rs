@@ -1,15 +1,16 @@
 //! Reads a list of keys with ordinary gets, for a multi-get or a listing with values.
 //!
-//! The gets of one batch reach the event loop together, so they share its iterations and its packets
+//! A batch takes one round trip. Its gets reach the event loop in groups, which share iterations and packets
 //! to other nodes. The response always covers a non-empty prefix of the list. It ends early at its
 //! size limit, at the deadline, before a failed get, or when the node runs out of reply memory.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::time::Duration;
 
 use dynamo_messages::datatypes::{Command, Outcome};
 use dynamo_messages::{Options, Reply, Request, RequestExtras, Update};
-use dynamo_service::input::Replies;
+use dynamo_service::input::{AskError, Replies};
 use dynamo_service::memory::discard;
 use dynamo_service::quota::{Quota, SMALL_BYTES_MAX, Share};
 use dynamo_service::{Door, NoRoom, SHORT_ELEMENTS_MAX};
@@ -17,6 +18,7 @@ use dynamo_types::{Bucket, Instant, Key, ObjectName, RequestId};
 
 use super::objects_body::{Found, ObjectsWriter, Value};
 use super::{split_reply, typed};
+use crate::limits::BATCHED_GETS_MAX;
 use crate::problem::Problem;
 use crate::router::unexpected;
 use crate::state::HttpState;
@@ -26,8 +28,13 @@ use crate::{deadline, target};
 const RESPONSE_BYTES: usize = 4 << 20;
 /// The sizes of the objects are unknown at first. If they are large, most of this batch is wasted.
 const FIRST_BATCH_KEYS: usize = 8;
-/// Larger batches save little CPU time, and delay the requests of other clients.
-const BATCH_KEYS_MAX: usize = 64;
+/// The gets that start together. Larger groups save little CPU time, and delay the requests of other clients.
+const GROUP_KEYS_MAX: usize = 64;
+/// Two such batches after the first one read 1,000 keys, and still leave some permits to other requests.
+const BATCH_KEYS_MAX: usize = 496;
+/// A batch leaves this many permits for each one that other requests hold, unless it has only one group.
+/// Otherwise, a few long requests could keep all permits between them.
+const PERMITS_LEFT_PER_TAKEN: usize = 4;
 /// The expected size of a batch. The replies to other gets queue behind it on the links between nodes.
 const BATCH_BYTES: usize = 512 << 10;
 
@@ -83,7 +90,7 @@ impl Reads {
         while let unread @ [_, ..] = &keys[writer.handled()..] {
             let wanted = width.min(unread.len());
             if writer.handled() > 0 {
-                state.batch_starts.admit(wanted).await;
+                state.batch_starts.admit(wanted.min(GROUP_KEYS_MAX)).await;
                 if self.deadline.remaining(state).is_none() {
                     break;
                 }
@@ -104,8 +111,7 @@ impl Reads {
             if !results.as_slice().is_empty() {
                 discard(results);
             }
-            let largest = batch.iter().map(|found| found.bytes).max();
-            width = largest.map_or(1, |bytes| BATCH_BYTES.div_ceil(bytes).min(BATCH_KEYS_MAX));
+            width = next_width(&batch);
             let encoded = encode(&state.door, &mut writer, batch).await;
             let has_time = self.deadline.remaining(state).is_some();
             match encoded.err().map(Problem::from).or(failure) {
@@ -125,28 +131,61 @@ impl Reads {
         Ok(writer)
     }
 
-    /// Waits for every reply, even after a failure, so that no get outlives its permit.
+    /// Waits for every reply, even after a failure, so that no get outlives its permit. The results
+    /// cover only the first keys if time runs out, or if those keys fill a response.
     async fn get_all(&self, state: &HttpState, keys: &[Key]) -> Vec<Result<Found, Problem>> {
-        let timeout = self.deadline.remaining(state).unwrap_or(self.deadline.batch_time_min());
-        let timeout = deadline::shorten(state, timeout);
-        let options = Options { timeout_ms: Some(milliseconds(timeout)), ..self.options };
-        let mailbox = Replies::default();
-        for (index, key) in keys.iter().enumerate() {
-            state.node.ask_for(self.request(key, options), &mailbox, index);
+        let (mailbox, mut started) = (Replies::default(), 0);
+        for group in keys.chunks(GROUP_KEYS_MAX) {
+            if started > 0 {
+                state.batch_starts.admit(group.len()).await;
+                if self.deadline.remaining(state).is_none() {
+                    break;
+                }
+            }
+            let timeout = self.deadline.remaining(state).unwrap_or(self.deadline.batch_time_min());
+            let timeout = deadline::shorten(state, timeout);
+            let options = Options { timeout_ms: Some(milliseconds(timeout)), ..self.options };
+            for key in group {
+                state.node.ask_for(self.request(key, options), &mailbox, started);
+                started += 1;
+            }
         }
-        let (mut replies, mut arrived) = (Vec::with_capacity(keys.len()), Vec::new());
-        while replies.len() < keys.len() {
+        let (mut results, mut arrived, mut held_bytes) = (BTreeMap::new(), Vec::new(), 0);
+        let size = |result: &Result<Found, Problem>| result.as_ref().map_or(0, |found| found.bytes);
+        let mut pending = started;
+        while pending > 0 {
             poll_fn(|cx| mailbox.poll_take(cx, &mut arrived)).await;
-            replies.append(&mut arrived);
+            pending -= arrived.len();
+            for (index, reply) in arrived.drain(..) {
+                let result = self.found(state, &keys[index], reply);
+                held_bytes += size(&result);
+                results.insert(index, result);
+            }
+            // If the objects are larger than expected, those beyond the response must not hold the
+            // memory for reads until the last reply arrives.
+            let mut surplus = Vec::new();
+            while let Some(last) = results.last_entry()
+                && held_bytes - size(last.get()) >= RESPONSE_BYTES
+            {
+                held_bytes -= size(last.get());
+                surplus.push(last.remove());
+            }
+            if !surplus.is_empty() {
+                discard(surplus);
+            }
         }
-        replies.sort_unstable_by_key(|(index, _)| *index);
-        let results = replies.into_iter().map(|(index, result)| {
-            let reply =
-                state.node.explain(result).map_err(|error| Problem::of_ask(error, false))?;
-            let (reply, extras) = split_reply(reply, self.bucket.is_linearizable())?;
-            Ok(Found::new(keys[index].clone(), value_of(reply)?, &extras))
-        });
-        results.collect()
+        results.into_values().collect()
+    }
+
+    fn found(
+        &self,
+        state: &HttpState,
+        key: &Key,
+        reply: Result<Reply, AskError>,
+    ) -> Result<Found, Problem> {
+        let reply = state.node.explain(reply).map_err(|error| Problem::of_ask(error, false))?;
+        let (reply, extras) = split_reply(reply, self.bucket.is_linearizable())?;
+        Ok(Found::new(key.clone(), value_of(reply)?, &extras))
     }
 
     fn request(&self, key: &Key, options: Options) -> Request {
@@ -160,8 +199,16 @@ impl Reads {
     }
 }
 
+/// The number of keys for the batch after this one. Each object vouches for the sizes of at most one group.
+fn next_width(batch: &[Found]) -> usize {
+    let Some(largest) = batch.iter().map(|found| found.bytes).max() else { return 1 };
+    BATCH_BYTES.div_ceil(largest).min(batch.len() * GROUP_KEYS_MAX).min(BATCH_KEYS_MAX)
+}
+
 /// Returns how many gets may start. One get needs no permit, so a busy node only narrows the batches.
-fn take_permits(permits: &Quota, mut gets: usize) -> (usize, Share) {
+fn take_permits(permits: &Quota, wanted: usize) -> (usize, Share) {
+    let spare = BATCHED_GETS_MAX.saturating_sub(PERMITS_LEFT_PER_TAKEN * permits.taken());
+    let mut gets = wanted.min(spare.max(GROUP_KEYS_MAX));
     while gets > 1 {
         if let Some(share) = permits.take(gets - 1) {
             return (gets, share);
@@ -225,5 +272,14 @@ mod tests {
         let batches = [8; 3].map(|gets| take_permits(&permits, gets));
         assert_eq!(batches.map(|(gets, _)| gets), [8, 4, 1]);
         assert_eq!(permits.taken(), 0);
+    }
+
+    #[test]
+    fn a_batch_exceeds_one_group_only_while_other_requests_hold_few_permits() {
+        for (taken, expected) in [(0, 496), (50, 312), (112, 64), (400, 64), (500, 8)] {
+            let permits = Quota::new(BATCHED_GETS_MAX);
+            let _others = permits.take(taken);
+            assert_eq!(take_permits(&permits, BATCH_KEYS_MAX).0, expected, "{taken} are taken");
+        }
     }
 }
