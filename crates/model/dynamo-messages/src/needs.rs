@@ -19,7 +19,7 @@ use crate::peer::{
     BACKLOGS_FROM, FORWARDED_SETTINGS_FROM, PeerMessage, REPAIR_PAUSES_FROM, ReadOutcome,
     ReplicaReadReply, ReplicaScanReply,
 };
-use crate::range::RANGES_FROM;
+use crate::range::{COMPACT_SCANS_FROM, RANGES_FROM};
 use crate::repair::{CATCH_UP_FROM, RepairMessage, StateMessage};
 use crate::revocation::REVOCATIONS_FROM;
 use crate::time_limit::TIME_LIMITS_FROM;
@@ -142,6 +142,7 @@ impl PeerMessage {
             }
             Self::CatchUp { .. } => Needs::Link(CATCH_UP_FROM),
             Self::ScanRange(_) | Self::RangeScanned(_) => Needs::Cluster(RANGES_FROM),
+            Self::ScanRangeCompact(_) => Needs::Cluster(COMPACT_SCANS_FROM),
             Self::BucketScannedWithSizes { .. } => Needs::Cluster(ROW_SIZES_FROM),
             Self::Health(_) => Needs::Link(HEALTH_FROM),
             Self::AskActivity { .. } => Needs::Link(ACTIVITY_FROM),

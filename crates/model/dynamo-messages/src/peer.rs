@@ -566,6 +566,9 @@ pub enum PeerMessage {
         /// The position of each large value among the answer's keys, and the bytes of its stored row.
         sizes: Vec<(Position, u32)>,
     },
+    /// Like [`ScanRange`](Self::ScanRange), but the partitions may come in any order. Consecutive
+    /// partitions with the same configuration share one tag on the wire.
+    ScanRangeCompact(RangeScan),
 }
 
 /// Asks a replica whether it has garbage-collected versions that a get found on another replica

@@ -12,6 +12,8 @@ use crate::peer::{OperationId, ScannedKey};
 
 /// The format that introduced range reads.
 pub const RANGES_FROM: Format = Format(6);
+/// The format that introduced [`PeerMessage::ScanRangeCompact`](crate::PeerMessage::ScanRangeCompact).
+pub const COMPACT_SCANS_FROM: Format = Format(7);
 
 /// The direction of a range read. Keys are compared as unsigned bytes, so `10` sorts before `9`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -17,6 +17,7 @@
 mod any;
 mod candidates;
 mod cursor;
+mod groups;
 pub mod pacing;
 mod quorum;
 mod range;
@@ -33,6 +34,7 @@ use dynamo_versioning::{Record, View};
 
 pub use any::AnyList;
 use candidates::{Candidate, forget_doubtful};
+pub use groups::PartitionGroups;
 use quorum::PartitionScan;
 pub use range::RangeList;
 
@@ -79,7 +81,7 @@ impl ListPlan {
 pub struct Question {
     /// The node to ask.
     pub node: NodeId,
-    /// The partitions to scan, in ascending order; at least one.
+    /// The partitions to scan; at least one. They ascend, except for a [`RangeList`].
     pub partitions: Vec<PartitionId>,
     /// Scan only what lies after this position.
     pub after: Option<Position>,
@@ -383,7 +385,9 @@ impl List {
     fn read_again(&mut self, first: Position) {
         self.settled = first.0.checked_sub(1).map(Position);
         let candidates = self.ahead.iter_mut().map(|((position, _), it)| (position, it));
-        for index in forget_doubtful(candidates, self.scans.make_contiguous(), &self.plan) {
+        let scans = &*self.scans.make_contiguous();
+        let index_of = |id| scans.binary_search_by_key(&id, |scan| scan.partition).ok();
+        for index in forget_doubtful(candidates, scans, index_of, &self.plan) {
             let scan = &mut self.scans[index];
             scan.rewind(self.settled.as_ref(), |node| self.nodes.contains_key(&node));
             for (node, _) in &scan.sources {

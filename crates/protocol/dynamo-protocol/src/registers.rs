@@ -76,6 +76,7 @@ pub(crate) struct Registers {
     acceptors: BTreeMap<PartitionId, Acceptor>,
     /// Nodes compare configurations by these. A partition's number decides its group.
     groups: GroupDigests,
+    revision: u64,
 }
 
 impl Registers {
@@ -94,6 +95,7 @@ impl Registers {
             entries,
             acceptors: BTreeMap::new(),
             groups: GroupDigests::EMPTY,
+            revision: 0,
         };
         for (index, entry) in registers.entries.iter().enumerate() {
             registers.groups.replace(index, 0, entry.digest);
@@ -159,6 +161,11 @@ impl Registers {
         self.entry(id).tag
     }
 
+    /// The [tag](Self::tag) of each partition.
+    pub(crate) fn tags(&self) -> Vec<RegisterTag> {
+        self.entries.iter().map(|entry| entry.tag).collect()
+    }
+
     /// The **shown N**: the size of the smallest current or next replica set, so that it holds for every key.
     /// Quorums follow the size of each set instead.
     pub(crate) fn shown_replication(&self) -> Replication {
@@ -173,6 +180,11 @@ impl Registers {
     /// The size of the replica set that answers gets.
     pub(crate) fn read_size(&self, id: PartitionId) -> Replication {
         self.read_set(id).replication()
+    }
+
+    /// A number that grows whenever a configuration or a promise may have changed. Caches compare it.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision
     }
 
     /// Q, the number of partitions.
@@ -342,6 +354,7 @@ impl Registers {
     /// This node's promises and votes about a partition. Call [`refresh`](Self::refresh) after a
     /// change.
     pub(crate) fn acceptor(&mut self, id: PartitionId) -> &mut Acceptor {
+        self.revision += 1;
         let state = AcceptorState::new(*self.register(id));
         self.acceptors.entry(id).or_insert_with(|| Acceptor::new(self.here, state))
     }
@@ -360,6 +373,7 @@ impl Registers {
         if entry.register == register {
             return None;
         }
+        self.revision += 1;
         let new = Entry::of(register);
         self.groups.replace(id.0.into(), entry.digest, new.digest);
         self.sizes.add(&entry.register, -1);

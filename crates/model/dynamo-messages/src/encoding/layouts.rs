@@ -29,6 +29,7 @@ use super::codec::{Bounded, Codec, Field, First, List, Read, Text};
 use super::error::{DecodeError, FieldError};
 use super::extras::{encode_reply, encode_request};
 use super::frame::{Head, Message};
+use super::range::CompactRangeScan;
 use super::tables::{codec, messages, read_fields, structures, tuples};
 use super::values::{KeyDigest, OptionalTag};
 use super::variants::OptionalHint;
@@ -213,6 +214,7 @@ messages! {
         213 "health" => Health(report: HealthReport),
         215 "scan range" => ScanRange(scan: RangeScan),
         216 "range scanned" => RangeScanned(reply: RangeScanReply),
+        230 "scan range compact" => ScanRangeCompact(scan: CompactRangeScan),
         217 "ask activity" => AskActivity { round: u64 },
         218 "replaced requests" => ReplacedRequests {
             operation: OperationId,

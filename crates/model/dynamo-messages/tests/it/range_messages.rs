@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dynamo_messages::range::*;
 use dynamo_messages::{OperationId, PeerMessage, Reply, Request, ScannedKey};
-use dynamo_types::{Key, PartitionId};
+use dynamo_types::{Key, PartitionId, RegisterTag};
 use proptest::prelude::*;
 
 use crate::samples::{name, record, register};
@@ -22,7 +22,12 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     let keys = vec![ScannedKey { key: name().key, record: record().without_values() }];
     let mut scanned = RangeScanReply::new(operation, keys, Some(name().key));
     (scanned.refused, scanned.lacks_index) = (vec![partition], true);
+    let mut compact = scan.clone();
+    compact
+        .partitions
+        .extend([(PartitionId(7), register()), (PartitionId(9), RegisterTag::of_digest(5))]);
     vec![
+        ("scan_range_compact", PeerMessage::ScanRangeCompact(compact)),
         ("scan_range", PeerMessage::ScanRange(scan)),
         ("range_scanned", PeerMessage::RangeScanned(scanned)),
     ]

@@ -61,13 +61,14 @@ impl Candidate {
 pub(super) fn forget_doubtful<'a, P: Ord + 'a>(
     candidates: impl Iterator<Item = (&'a P, &'a mut Candidate)>,
     scans: &[PartitionScan<P>],
+    index_of: impl Fn(PartitionId) -> Option<usize>,
     plan: &ListPlan,
 ) -> BTreeSet<usize> {
     let forget = |(place, candidate): (&P, &mut Candidate)| {
-        let index = scans.binary_search_by_key(&candidate.partition, |it| it.partition).ok()?;
+        let index = index_of(candidate.partition)?;
         let scan = &scans[index];
         (candidate.is_doubtful(scan.needed, plan) && Some(place) <= scan.frontier()).then(|| {
-            *candidate = Candidate { is_read_again: true, ..Candidate::new(scan.partition) };
+            *candidate = Candidate { is_read_again: true, ..Candidate::new(candidate.partition) };
             index
         })
     };

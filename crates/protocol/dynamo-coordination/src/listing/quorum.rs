@@ -5,8 +5,9 @@ use alloc::vec::Vec;
 
 use dynamo_types::{NodeId, PartitionId};
 
-/// The replicas of one partition, and their progress. `P` is a place in the listing's order.
-#[derive(Debug)]
+/// The replicas of one partition, and their progress. `P` is a place in the listing's order. In a range
+/// read, it stands for a whole group of partitions.
+#[derive(Debug, Clone)]
 pub(super) struct PartitionScan<P> {
     pub(super) partition: PartitionId,
     pub(super) needed: u8,

@@ -4,8 +4,12 @@
 //! sorted index, and reports its records and the key at which it stopped. The *frontier* is the furthest
 //! key that r replicas of every partition have passed. Only keys up to the frontier are merged and listed.
 //! While the page is not full, the nodes that hold back the frontier continue from there.
+//!
+//! Partitions with the same replicas get the same questions and answers, so their progress is tracked
+//! together. A group splits if a replica refuses only some of its partitions.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
@@ -19,7 +23,7 @@ use dynamo_versioning::Record;
 
 use super::candidates::{Candidate, forget_doubtful};
 use super::quorum::PartitionScan;
-use super::{ListEffect, ListPlan, Question};
+use super::{ListEffect, ListPlan, PartitionGroups, Question};
 
 /// The memory for records beyond the frontier. Each node can send a megabyte of tombstones, so a large
 /// cluster would otherwise need hundreds of megabytes for one page.
@@ -61,6 +65,8 @@ struct NodeWork {
     open_questions: usize,
     /// Whether the open questions were sent before a second read began, so that their answers do not count.
     is_outdated: bool,
+    /// Whether the node may be needed for more than its open questions cover.
+    has_backlog: bool,
     /// The number of keys that the node was asked for in its last successful scan.
     last_limit: u32,
     /// How many consecutive answers said that the sorted index is incomplete.
@@ -72,9 +78,14 @@ struct NodeWork {
 pub struct RangeList {
     plan: ListPlan,
     range: KeyRange,
-    /// All partitions, in ascending order. A source's progress means that `ahead` has all its records
-    /// between the frontier and that place.
+    /// Shared with other range reads until a group splits. A question covers only whole groups.
+    groups: Arc<PartitionGroups>,
+    /// One for each group. A source's progress means that `ahead` has all its records between the
+    /// frontier and that place.
     scans: Vec<PartitionScan<Place>>,
+    /// How many of the first `scans` are known to have passed the frontier.
+    passed: usize,
+    has_refusals: bool,
     /// All nodes that have become a source, except those that were lost.
     nodes: BTreeMap<NodeId, NodeWork>,
     /// Nodes that were overdue. Their answers still count, but the page does not rely on them.
@@ -91,15 +102,24 @@ pub struct RangeList {
 }
 
 impl RangeList {
-    /// Asks `r` replicas of each partition. The plan must list all partitions, and have no `after`.
+    /// Asks `r` replicas of each partition. The plan must list the
+    /// [representatives](PartitionGroups::representatives) of the groups, and have no `after`.
     #[must_use]
-    pub fn new(mut plan: ListPlan, range: KeyRange, r: impl Fn(PartitionId) -> u8) -> Self {
+    pub fn new(
+        mut plan: ListPlan,
+        groups: Arc<PartitionGroups>,
+        range: KeyRange,
+        r: impl Fn(PartitionId) -> u8,
+    ) -> Self {
         let partitions = core::mem::take(&mut plan.partitions).into_iter();
         let scan = |(id, replicas)| PartitionScan::new(id, replicas, r(id), Place::End);
         let mut list = Self {
             plan,
             range,
+            groups,
             scans: partitions.map(scan).collect(),
+            passed: 0,
+            has_refusals: false,
             nodes: BTreeMap::new(),
             slow: BTreeSet::new(),
             frontier: None,
@@ -148,21 +168,30 @@ impl RangeList {
         let order = self.range.order;
         let reached = Some(reply.stopped_at.map_or(Place::End, |key| Place::of(order, key)));
         let is_refused = |partition| reply.refused.binary_search(&partition).is_ok();
-        for &partition in &question.partitions {
-            let scan = &mut self.scans[usize::from(partition.0)];
-            if is_refused(partition) {
-                scan.refused_by(question.node);
-            } else if let Some(progress) = scan.progress_mut(question.node) {
+        let has_refused = !reply.refused.is_empty();
+        let may_idle = !has_refused && !work.has_backlog && reached > self.frontier;
+        self.has_refusals |= has_refused;
+        let asked = self.groups.indices_of(&question.partitions);
+        for &index in &asked {
+            if has_refused && let Some(refused) = self.isolate(index, is_refused) {
+                self.scans[refused].refused_by(question.node);
+            }
+            if let Some(progress) = self.scans[index].progress_mut(question.node) {
                 progress.clone_from(&reached);
             }
         }
         for ScannedKey { key, record } in reply.keys {
             let partition = self.plan.count.partition_of(Position::of(&self.plan.bucket, &key));
-            if question.partitions.binary_search(&partition).is_ok() && !is_refused(partition) {
+            if asked.binary_search(&self.groups.index_of(partition)).is_ok()
+                && !is_refused(partition)
+            {
                 self.merge(question.node, partition, key, &record);
             }
         }
-        self.advance();
+        // Usually only the last answer of a round changes anything, so the others visit few groups.
+        if !may_idle || self.ahead_bytes > self.ahead_bytes_max || self.can_move_frontier() {
+            self.advance();
+        }
     }
 
     /// The nodes whose last answer said that their sorted index is incomplete.
@@ -186,7 +215,12 @@ impl RangeList {
     }
 
     pub(super) fn blocking_refusals(&self) -> impl Iterator<Item = (PartitionId, NodeId)> {
-        self.scans.iter().flat_map(|scan| scan.blocking_refusals(&self.slow))
+        let scans = if self.has_refusals { &self.scans[..] } else { &[] };
+        scans.iter().enumerate().flat_map(move |(index, scan)| {
+            let members = self.groups.members(index);
+            let refusers = scan.blocking_refusals(&self.slow);
+            refusers.flat_map(move |(_, node)| members.iter().map(move |id| (*id, node)))
+        })
     }
 
     pub(super) fn retry(&mut self) {
@@ -195,8 +229,9 @@ impl RangeList {
     }
 
     pub(super) fn restart(&mut self, partition: PartitionId, replicas: Vec<NodeId>, needed: u8) {
-        self.scans[usize::from(partition.0)] =
-            PartitionScan::new(partition, replicas, needed, Place::End);
+        let index = self.isolate(self.groups.index_of(partition), |id| id == partition);
+        let index = index.expect("a partition is a member of its group");
+        self.scans[index] = PartitionScan::new(partition, replicas, needed, Place::End);
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {
@@ -213,10 +248,29 @@ impl RangeList {
         self.frontier.as_ref()?.key()
     }
 
+    /// The group of exactly the selected members of a group, which splits if necessary. `None` if no
+    /// member is selected.
+    fn isolate(
+        &mut self,
+        index: usize,
+        is_selected: impl Fn(PartitionId) -> bool,
+    ) -> Option<usize> {
+        let members = self.groups.members(index);
+        match members.iter().filter(|id| is_selected(**id)).count() {
+            0 => None,
+            selected if selected == members.len() => Some(index),
+            _ => {
+                Arc::make_mut(&mut self.groups).split(index, is_selected);
+                self.scans.push(self.scans[index].clone());
+                Some(self.scans.len() - 1)
+            }
+        }
+    }
+
     fn merge(&mut self, from: NodeId, partition: PartitionId, key: Key, record: &Record) {
         let key_bytes = key.as_bytes().len();
         let place = Place::of(self.range.order, key);
-        let is_too_new = self.scans[usize::from(partition.0)].has_passed_before(&place)
+        let is_too_new = self.scans[self.groups.index_of(partition)].has_passed_before(&place)
             && !self.ahead.contains_key(&place);
         if Some(&place) > self.frontier.as_ref() && !is_too_new {
             let (merged, bytes) = self.ahead.entry(place).or_insert((Candidate::new(partition), 0));
@@ -229,16 +283,20 @@ impl RangeList {
         }
     }
 
+    /// Whether all groups have passed the frontier. The search continues at the group that last held it back.
+    fn can_move_frontier(&mut self) -> bool {
+        let has_passed = |scan: &&PartitionScan<Place>| progress_of(scan) > self.frontier.as_ref();
+        self.passed += self.scans[self.passed..].iter().take_while(has_passed).count();
+        self.passed == self.scans.len()
+    }
+
     /// Moves the frontier, lists the keys that it has passed, and asks for more if the page is not full.
     fn advance(&mut self) {
         if self.done {
             return;
         }
-        let mut reached = self.scans.iter().map(PartitionScan::frontier).min().flatten();
-        if planted(PlantedBug::RangeFrontierOfOne) {
-            let sources = self.scans.iter().map(|scan| scan.sources.iter());
-            reached = sources.map(|it| it.filter_map(|(_, at)| at.as_ref()).max()).min().flatten();
-        }
+        self.passed = 0;
+        let reached = self.scans.iter().map(progress_of).min().flatten();
         self.move_frontier(reached.cloned());
         if self.frontier == Some(Place::End) && self.ahead.is_empty() {
             self.finish(None);
@@ -267,7 +325,7 @@ impl RangeList {
             && Some(first.key()) <= reached.as_ref()
         {
             let (candidate, _) = first.get();
-            let needed = self.scans[usize::from(candidate.partition.0)].needed;
+            let needed = self.scans[self.groups.index_of(candidate.partition)].needed;
             if candidate.is_doubtful(needed, &self.plan) {
                 return self.read_again();
             }
@@ -284,7 +342,8 @@ impl RangeList {
     /// Begins the second read of all doubtful keys.
     fn read_again(&mut self) {
         let candidates = self.ahead.iter_mut().map(|(place, (it, _))| (place, it));
-        for index in forget_doubtful(candidates, &self.scans, &self.plan) {
+        let index_of = |id| Some(self.groups.index_of(id));
+        for index in forget_doubtful(candidates, &self.scans, index_of, &self.plan) {
             self.scans[index].rewind(self.frontier.as_ref(), |node| self.nodes.contains_key(&node));
         }
         self.nodes.values_mut().for_each(|work| work.is_outdated = work.open_questions > 0);
@@ -308,26 +367,27 @@ impl RangeList {
 
     /// Asks each idle node about the partitions in which it holds back the frontier.
     fn ask(&mut self) {
-        let mut lagging: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
-        for scan in &mut self.scans {
+        let mut lagging: BTreeMap<NodeId, Vec<&[PartitionId]>> = BTreeMap::new();
+        for (index, scan) in self.scans.iter_mut().enumerate() {
             while let Some(spare) = scan.add_source(&self.slow) {
                 self.nodes.entry(spare).or_default();
             }
             if scan.frontier() <= self.frontier.as_ref() {
                 for (node, _) in scan.sources.iter().filter(|(_, at)| *at <= self.frontier) {
-                    lagging.entry(*node).or_default().push(scan.partition);
+                    lagging.entry(*node).or_default().push(self.groups.members(index));
                 }
             }
         }
         let missing = self.missing();
-        for (node, partitions) in lagging {
+        for (node, groups) in lagging {
             let work = self.nodes.entry(node).or_default();
-            if work.open_questions > 0 {
+            work.has_backlog = work.open_questions > 0;
+            if work.has_backlog {
                 continue;
             }
-            for partitions in partitions.chunks(SCANNED_PARTITIONS_MAX).map(<[_]>::to_vec) {
+            for partitions in packed(&groups) {
                 // The node's expected share plus three standard deviations rarely needs a second round.
-                let share = (missing * partitions.len()).div_ceil(self.scans.len());
+                let share = (missing * partitions.len()).div_ceil(self.plan.count.get() as usize);
                 let wanted = (share + (9 * share).isqrt() + 2).min(missing);
                 // A stale replica counts deleted keys as live. Doubling gets it past a long run of them.
                 let wanted = u32::try_from(wanted).unwrap_or(u32::MAX).max(2 * work.last_limit);
@@ -360,6 +420,28 @@ impl RangeList {
         let keys = core::mem::take(&mut self.keys);
         self.effects.push_back(ListEffect::Page { keys, next });
     }
+}
+
+/// How far a group lets the frontier move.
+fn progress_of(scan: &PartitionScan<Place>) -> Option<&Place> {
+    if planted(PlantedBug::RangeFrontierOfOne) {
+        return scan.sources.iter().filter_map(|(_, at)| at.as_ref()).max();
+    }
+    scan.frontier()
+}
+
+/// Distributes whole groups over questions of the largest allowed size.
+fn packed(groups: &[&[PartitionId]]) -> Vec<Vec<PartitionId>> {
+    let mut questions: Vec<Vec<PartitionId>> = Vec::new();
+    for group in groups {
+        match questions.last_mut() {
+            Some(last) if last.len() + group.len() <= SCANNED_PARTITIONS_MAX => {
+                last.extend_from_slice(group)
+            }
+            _ => questions.push(group.to_vec()),
+        }
+    }
+    questions
 }
 
 #[cfg(test)]

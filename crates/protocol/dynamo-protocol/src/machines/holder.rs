@@ -5,6 +5,7 @@
 //! returned instead, and the node passes it to the operation's owner.
 
 mod census;
+mod checked_partitions;
 mod ranges;
 mod reads;
 mod records;
@@ -29,6 +30,7 @@ use crate::machines::base::Base;
 use crate::machines::buckets::BucketsState;
 use crate::machines::membership::MembershipState;
 use crate::registers::Registers;
+use checked_partitions::CheckedPartitions;
 use reads::{PendingRead, READS_PER_QUESTION};
 use walks::Walks;
 
@@ -43,6 +45,7 @@ const PEER_READS_MAX: usize = 4096;
 pub(crate) struct HolderState {
     reads: IdMap<LoadId, Box<PendingRead>>,
     walks: Walks,
+    checked: CheckedPartitions,
     /// `None` until a walk needs a ledger.
     ledgers: Option<LedgerNames>,
     /// For each connected home: the fingerprint of the bucket settings when it was last sent them.

@@ -12,6 +12,7 @@ mod counts;
 mod deletions;
 mod explains;
 mod lists;
+mod range_layout;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -33,6 +34,7 @@ use counts::Count;
 use deletions::Deletion;
 use explains::ExplainOperation;
 use lists::ListOperation;
+use range_layout::RangeLayout;
 
 pub(crate) use lists::ListPurpose;
 
@@ -42,6 +44,7 @@ pub(crate) struct ListingsState {
     operations: Table<Operation>,
     /// The deletes that `Node` has yet to begin, each with its deletion, which bounds them.
     deletes: VecDeque<(OperationId, Request)>,
+    range_layout: RangeLayout,
 }
 
 pub(crate) struct Listings<'a> {
@@ -71,7 +74,7 @@ enum Operation {
 
 impl ListingsState {
     pub(crate) fn new() -> Self {
-        Self { operations: Table::new(Owner::Listings), deletes: VecDeque::new() }
+        Self { operations: Table::new(Owner::Listings), deletes: VecDeque::new(), range_layout: RangeLayout::default() }
     }
 
     /// The next delete to begin, and the deletion that waits for its reply.

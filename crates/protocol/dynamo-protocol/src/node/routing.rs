@@ -396,7 +396,7 @@ impl Node {
             }
             PeerMessage::Scan(scan) => self.holder().replica_scan_received(from, scan),
             PeerMessage::ScanReply(reply) => self.listings().scan_answered(from, reply),
-            PeerMessage::ScanRange(scan) => self.holder().range_scan_received(from, scan),
+            PeerMessage::ScanRange(scan) | PeerMessage::ScanRangeCompact(scan) => self.holder().range_scan_received(from, scan),
             PeerMessage::RangeScanned(reply) => self.listings().range_scan_answered(from, reply),
             PeerMessage::ScanBucket(scan) => self.holder().bucket_scan_received(from, scan),
             PeerMessage::BucketScanned(reply) => {

@@ -89,6 +89,8 @@ pub struct Copies {
     unrecorded: BTreeSet<PartitionId>,
     /// Partitions in which another replica still holds expired versions that this one has collected.
     lagging: BTreeSet<PartitionId>,
+    /// How often this process has found any copy incomplete.
+    losses: u64,
     /// The number of names in all partitions' `dead`.
     dead_count: usize,
     /// Buckets where the last write wins, as far as this node knows.
@@ -137,6 +139,7 @@ impl Copies {
             checkpoint_soon: BTreeSet::new(),
             unrecorded: BTreeSet::new(),
             lagging: BTreeSet::new(),
+            losses: 0,
             dead_count: 0,
             last_write_wins: BTreeSet::new(),
             format: config.format,

@@ -5,17 +5,17 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use dynamo_messages::range::Order::{self, Ascending, Descending};
 use dynamo_messages::range::{KeyRange, RangePage, RangeRefusal, RangeRequest};
-use dynamo_messages::{Failure, Invalid, Options, Reply, Request};
+use dynamo_messages::{Failure, Invalid, Options, PeerMessage, Reply, Request};
 use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::{Script, name};
-use dynamo_types::{Bucket, Format, Key, Position};
+use dynamo_types::{Bucket, Format, Key, PartitionCount, Position};
 
 use super::listings::{
     LATENCY_MAX, during_joins, fill, indexed, listed, listing, reply_within, set_of,
     with_each_silent_node,
 };
-use super::{MINUTE, SECOND, bucket, is_invalid, is_stored, node};
+use super::{MINUTE, SECOND, bucket, is_invalid, is_stored, messages, node};
 use crate::steps::{keys, milliseconds};
 
 const ORDERS: [Order; 2] = [Ascending, Descending];
@@ -117,6 +117,47 @@ fn random_ranges_of_binary_keys_match_a_model_although_replicas_have_missed_writ
         let send = |request| script.request(node(*random.pick(&[2, 3])), request);
         assert_eq!(read_range(request.clone(), send), expected, "{request:?}");
     }
+}
+
+#[test]
+fn a_range_names_each_configuration_once_unless_the_cluster_has_an_older_format() {
+    for is_old in [false, true] {
+        let mut script = Script::lockstep_with(4, 3, |options| {
+            options.partitions = PartitionCount::new(256).unwrap();
+            if is_old {
+                options.programs = Programs::Old(Format(6));
+            }
+        });
+        script.wait(SECOND);
+        let all = keys("k", 10);
+        fill(&mut script, "plain", &all);
+        script.seen().sent.clear();
+        assert_lists(&mut script, node(1), &all);
+        let is_short = |message: &PeerMessage| match message {
+            PeerMessage::ScanRange(scan) => Some(is_old && scan.partitions.is_sorted()),
+            PeerMessage::ScanRangeCompact(scan) => {
+                let tags = || scan.partitions.iter().map(|(_, tag)| *tag);
+                let runs = scan.partitions.chunk_by(|a, b| a.1 == b.1).count();
+                Some(!is_old && runs == std::collections::BTreeSet::from_iter(tags()).len())
+            }
+            _ => None,
+        };
+        let scans: Vec<bool> = messages(&mut script).filter_map(is_short).collect();
+        assert!(!scans.is_empty() && !scans.contains(&false), "{is_old}: {scans:?}");
+    }
+}
+
+#[test]
+fn a_copy_that_has_served_a_range_refuses_the_next_one_once_it_is_incomplete() {
+    let (mut script, all) = (indexed(3, 3), keys("k", 5));
+    fill(&mut script, "plain", &all);
+    assert_lists(&mut script, node(1), &all);
+    script.isolate(node(1), true);
+    assert!(script.damage(node(1), &all[2]));
+    let mut request = whole_bucket(Ascending, 10);
+    request.options.r = Some(1);
+    let reply = reply_within(&mut script, 3 * SECOND, Request::ListRange(request));
+    assert!(matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. })), "{reply:?}");
 }
 
 #[test]

@@ -11,8 +11,16 @@ fn name(number: usize) -> Key {
     Key::new(format!("k{number:04}")).unwrap()
 }
 
+/// Groups the plan's partitions by their replicas, and asks two of each.
+fn start(mut plan: ListPlan, range: KeyRange) -> RangeList {
+    let groups = PartitionGroups::new(plan.partitions.clone());
+    let replicas = |id: PartitionId| plan.partitions[usize::from(id.0)].clone();
+    plan.partitions = groups.representatives().map(replicas).collect();
+    RangeList::new(plan, Arc::new(groups), range, |_| 2)
+}
+
 fn ascending(limit: u32) -> RangeList {
-    RangeList::new(plan(8, limit), KeyRange::new(Order::Ascending), |_| 2)
+    start(plan(8, limit), KeyRange::new(Order::Ascending))
 }
 
 fn reply(keys: Vec<ScannedKey>, stopped_at: Option<Key>) -> RangeScanReply {
@@ -51,7 +59,7 @@ fn random_page(dice: &mut u64, range: &KeyRange) -> (Vec<ScannedKey>, Option<Key
     let mut plan = plan(8, [1, 7, 1000][roll(dice, 3)]);
     let count = plan.count;
     plan.partitions = count.partitions().map(|id| (id, replicas(id))).collect();
-    let mut list = RangeList::new(plan, range.clone(), |_| 2);
+    let mut list = start(plan, range.clone());
     list.ahead_bytes_max = [1, 2000, AHEAD_BYTES_MAX][roll(dice, 3)];
     let mut open: Vec<(Question, KeyRange)> = Vec::new();
     for _ in 0..100_000 {
@@ -74,8 +82,9 @@ fn random_page(dice: &mut u64, range: &KeyRange) -> (Vec<ScannedKey>, Option<Key
             (None, _) => {
                 assert!(list.ahead_bytes <= list.ahead_bytes_max || list.ahead.len() == 1);
                 let (question, range) = open.swap_remove(roll(dice, open.len()));
-                let (refused, served): (Vec<_>, Vec<_>) =
+                let (mut refused, served): (Vec<_>, Vec<_>) =
                     question.partitions.iter().partition(|_| roll(dice, 6) == 0);
+                refused.sort_unstable();
                 let mut keys: Vec<_> = (0..KEYS).filter_map(|n| held(question.node, n)).collect();
                 keys.retain(|it| range.contains(&it.key));
                 keys.retain(|it| served.contains(&count.partition_of(position(&it.key))));
@@ -112,6 +121,39 @@ fn pages_add_up_to_the_live_keys_whatever_the_replicas_do() {
 }
 
 #[test]
+fn the_work_of_a_page_depends_on_the_replica_sets_and_not_on_the_partitions() {
+    for partitions in [64, 4096, 65_536] {
+        let mut plan = plan(partitions, 10);
+        plan.partitions.iter_mut().for_each(|(id, nodes)| *nodes = replicas(*id));
+        let mut list = start(plan, KeyRange::new(Order::Ascending));
+        assert_eq!(list.scans.len(), 5);
+        let mut asked = 0;
+        while let Some(ListEffect::Ask(question)) = list.poll_effect() {
+            assert!(question.partitions.len() <= SCANNED_PARTITIONS_MAX);
+            asked += question.partitions.len();
+            list.answered(&question, reply(vec![], None));
+        }
+        assert_eq!((list.frontier, asked), (Some(Place::End), 2 * partitions as usize));
+    }
+}
+
+#[test]
+fn two_replicas_may_refuse_different_partitions_of_one_group() {
+    let mut list = ascending(10);
+    for refused in [3, 5].map(PartitionId) {
+        let (question, mut reply) = (question(&mut list), reply(vec![], None));
+        reply.refused = vec![refused];
+        list.answered(&question, reply);
+    }
+    for refused in [3, 5].map(PartitionId) {
+        let spare = question(&mut list);
+        assert_eq!((spare.node, &spare.partitions[..]), (NodeId(3), &[refused][..]));
+        list.answered(&spare, reply(vec![], None));
+    }
+    assert_eq!(list.poll_effect(), Some(ListEffect::Page { keys: vec![], next: None }));
+}
+
+#[test]
 fn a_stale_replica_passes_a_long_run_of_deleted_keys_in_few_rounds() {
     let mut list = ascending(1);
     let current = question(&mut list);
@@ -129,7 +171,7 @@ fn a_stale_replica_passes_a_long_run_of_deleted_keys_in_few_rounds() {
 
 #[test]
 fn history_170_a_second_read_drops_collected_keys_and_ignores_new_keys_and_earlier_questions() {
-    let mut list = RangeList::new(plan(1, 10), KeyRange::new(Order::Ascending), |_| 2);
+    let mut list = start(plan(1, 10), KeyRange::new(Order::Ascending));
     let live = |all: &[usize]| reply(all.iter().map(|n| key(&name(*n), 1, false)).collect(), None);
     let [first, slow] = [question(&mut list), question(&mut list)];
     list.answered(&first, live(&[1, 3, 4]));
@@ -153,7 +195,7 @@ fn a_second_read_asks_a_spare_that_the_first_read_did_not_need() {
     plan.partitions[0].1 = [2, 4].map(NodeId).to_vec();
     let mut names = (1..).map(name).filter(|it| count.partition_of(position(it)) == ahead);
     let [doubtful, last] = [(); 2].map(|()| names.next().unwrap());
-    let mut list = RangeList::new(plan, KeyRange::new(Order::Ascending), |_| 2);
+    let mut list = start(plan, KeyRange::new(Order::Ascending));
     let [holder, stale, other] = [(); 3].map(|()| question(&mut list));
     list.answered(&holder, reply(vec![key(&doubtful, 1, false)], Some(last)));
     list.answered(&stale, reply(vec![], None));
@@ -202,6 +244,6 @@ fn a_page_fails_before_its_deadline_while_all_indexes_are_being_built() {
 fn contradictory_bounds_give_an_empty_last_page_without_asking() {
     let mut range = KeyRange::new(Order::Descending);
     (range.from, range.below) = (Some(name(2)), Some(name(2)));
-    let list = RangeList::new(plan(8, 10), range, |_| 2);
+    let list = start(plan(8, 10), range);
     assert_eq!(list.effects, [ListEffect::Page { keys: vec![], next: None }]);
 }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use dynamo_ledger::Version;
 use dynamo_messages::PeerMessage;
-use dynamo_messages::range::{KeyRange, Order, RangeScan, RangeScanReply};
+use dynamo_messages::range::{COMPACT_SCANS_FROM, KeyRange, Order, RangeScan, RangeScanReply};
 use dynamo_replica::{IndexOrder, sorted_index_range};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Key, NodeId, PartitionId};
@@ -66,11 +66,14 @@ impl RangeWalk {
 }
 
 impl Holder<'_> {
-    /// Asks a node, which may be this one, for the records of a range.
-    pub(crate) fn ask_for_range(&mut self, to: NodeId, question: RangeScan) {
+    /// Asks a node, which may be this one, for the records of a range. The partitions may be unsorted.
+    pub(crate) fn ask_for_range(&mut self, to: NodeId, mut question: RangeScan) {
         if to == self.base.here {
             self.begin_range(Asker::Here, question);
+        } else if self.membership.format() >= COMPACT_SCANS_FROM {
+            self.base.send(to, Lane::Background, PeerMessage::ScanRangeCompact(question));
         } else {
+            question.partitions.sort_unstable_by_key(|(id, _)| *id);
             self.base.send(to, Lane::Background, PeerMessage::ScanRange(question));
         }
     }

@@ -99,7 +99,7 @@ impl Holder<'_> {
         limit: u32,
         remaining_ms: u32,
     ) -> ScanAnswer {
-        partitions.sort_unstable();
+        partitions.sort_unstable_by_key(|(id, _)| *id);
         let mut answer = ScanAnswer {
             asker,
             partitions,
@@ -120,6 +120,9 @@ impl Holder<'_> {
     /// Refuses the partitions for which this node cannot say that a key is missing. Call this again
     /// after the scan, because a copy may have become incomplete during it.
     pub(super) fn refuse_unfit(&mut self, answer: &mut ScanAnswer) {
+        if self.are_checked(&answer.partitions) {
+            return;
+        }
         let count = self.registers.count();
         let is_stale = |(id, sent): &(PartitionId, RegisterTag)| {
             count.contains(*id) && requests::is_stale(self.registers.tag(*id), *sent)
@@ -131,6 +134,7 @@ impl Holder<'_> {
             }
         }
         answer.refuse(|it| !count.contains(it.0) || is_stale(it) || !self.can_answer_for(it.0));
+        self.note_checked(&answer.partitions);
     }
 
     /// Whether this node's copy is complete, and the node remembers its promises about it.

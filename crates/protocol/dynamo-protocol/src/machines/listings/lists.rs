@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -77,7 +78,7 @@ pub(super) struct ListOperation {
     listing: Listing,
     /// The configuration under which each partition's replicas and r were chosen. All questions carry
     /// this tag, so a quorum never combines answers from two configurations (protocol rule 8).
-    chosen_under: Vec<RegisterTag>,
+    chosen_under: Arc<Vec<RegisterTag>>,
     questions: BTreeMap<OperationId, OpenQuestion>,
     pace: Pace,
     retry: Backoff,
@@ -154,12 +155,12 @@ impl Listings<'_> {
             (partition, replicas)
         };
         let n = self.registers.shown_replication();
-        let plan = ListPlan {
+        let mut plan = ListPlan {
             bucket: listing.bucket.clone(),
             reconciliation: listing.reconciliation,
             after: listing.after,
             count,
-            partitions: count.partitions().filter(|id| *id >= first).map(with_replicas).collect(),
+            partitions: Vec::new(),
             older_nodes: members().filter(|node| !self.knows_listing(*node)).collect(),
             needed: listing.needed.of(n),
             limit: listing.limit,
@@ -167,16 +168,18 @@ impl Listings<'_> {
             deadline: listing.deadline,
         };
         let r = |id| listing.needed.of(self.registers.read_size(id));
-        let machine = match &listing.purpose {
-            ListPurpose::AnswerRange(_, range) => {
-                AnyList::Range(RangeList::new(plan, range.clone(), r))
-            }
-            _ => AnyList::Ring(List::needing(plan, r)),
+        let (machine, chosen_under) = if let ListPurpose::AnswerRange(_, range) = &listing.purpose {
+            let (groups, tags) = self.state.range_layout.current(self.registers);
+            plan.partitions = groups.representatives().map(with_replicas).collect();
+            (AnyList::Range(RangeList::new(plan, groups, range.clone(), r)), tags)
+        } else {
+            plan.partitions = count.partitions().filter(|id| *id >= first).map(with_replicas).collect();
+            (AnyList::Ring(List::needing(plan, r)), Arc::new(self.registers.tags()))
         };
         let has_one_source = listing.needed.of(n) == 1 && n.get() > 1;
         let list = ListOperation {
             machine,
-            chosen_under: count.partitions().map(|id| self.registers.tag(id)).collect(),
+            chosen_under,
             questions: BTreeMap::new(),
             pace: Pace::new(
                 self.base.now.monotonic,
@@ -248,13 +251,12 @@ impl Listings<'_> {
     fn restart_reconfigured(&self, list: &mut ListOperation, refused: &[PartitionId]) {
         for &id in refused.iter().filter(|id| self.registers.count().contains(**id)) {
             let tag = self.registers.tag(id);
-            if core::mem::replace(&mut list.chosen_under[usize::from(id.0)], tag) == tag {
+            if list.chosen_under[usize::from(id.0)] == tag {
                 continue;
             }
+            Arc::make_mut(&mut list.chosen_under)[usize::from(id.0)] = tag;
             for OpenQuestion { question, .. } in list.questions.values_mut() {
-                if let Ok(index) = question.partitions.binary_search(&id) {
-                    question.partitions.remove(index);
-                }
+                question.partitions.retain(|asked| *asked != id);
             }
             let needed = list.listing.needed.of(self.registers.read_size(id));
             list.machine.restart(id, self.base.ranked(self.registers.read_set(id).iter()), needed);

@@ -132,6 +132,7 @@ impl Claim {
             | PeerMessage::Scan(_)
             | PeerMessage::ScanBucket(_)
             | PeerMessage::ScanRange(_)
+            | PeerMessage::ScanRangeCompact(_)
             | PeerMessage::AskLog { .. }
             | PeerMessage::AskLogEnds
             | PeerMessage::AskCensus { .. } => Self::Data,

@@ -36,6 +36,11 @@ impl Copies {
             .is_some_and(|it| it.incomplete.as_ref().is_none_or(|incomplete| incomplete.has_joined))
     }
 
+    /// A number that grows whenever one of this node's copies becomes incomplete.
+    pub fn total_losses(&self) -> u64 {
+        self.losses
+    }
+
     /// The number of this node's copies that are incomplete.
     pub fn incomplete_count(&self) -> usize {
         self.partitions.iter().filter(|(_, partition)| !partition.is_complete()).count()
@@ -94,6 +99,7 @@ impl Replica {
         if doubt == Doubt::Rows {
             self.copies.invalidate_heads(id);
         }
+        self.copies.losses += 1;
         let partition = self.copies.partitions.get_mut(id);
         let begins = partition.begin_incomplete(doubt);
         // A refill is not logged. For a joining node, the leaving one's log makes up for that.
