@@ -1,10 +1,15 @@
 //! Reads all objects of a bucket, many at once, for `export` and `backup`.
+//!
+//! Small values come with the listing. Every other key takes a get.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use dynamo_client::{Bucket, Client, Get, Key, List, ListError, SiblingReply, Snapshot, Update};
+use dynamo_client::{
+    Bucket, Client, Get, Key, List, ListError, ListedObject, ListedValue, Outcome, SiblingReply,
+    Snapshot, Update,
+};
 use tokio::task::JoinHandle;
 
 use crate::retries::{ObjectError, RequestError as _, Retries, repeat};
@@ -16,6 +21,9 @@ const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 /// The assumed size of an object before the first one is read: the largest value that nodes accept
 /// by default.
 const FIRST_GUESS_BYTES: usize = 1 << 20;
+/// After a page with values has failed, this many pages ask only for keys. On a link that is too slow
+/// for such pages, few of them then waste a timeout.
+const PAGES_WITHOUT_VALUES: u32 = 64;
 
 /// How to read.
 #[derive(Debug, Clone, Copy)]
@@ -47,17 +55,31 @@ pub struct Reading {
     options: ReadOptions,
     is_strict: bool,
     /// The keys of the current page that are not being read yet.
-    keys: std::vec::IntoIter<Key>,
+    keys: std::vec::IntoIter<ListedObject>,
     /// The next page, which is fetched meanwhile.
     page: Option<NextPage>,
-    reads: VecDeque<(Key, JoinHandle<ReadResult>)>,
+    reads: VecDeque<(Key, Read)>,
     /// A guess of the next object's size: that of the last one, but at least half of the last guess.
     typical_bytes: usize,
 }
 
 /// A page of a listing that is fetched in the background.
 #[derive(Debug)]
-pub struct NextPage(JoinHandle<PageResult>);
+pub struct NextPage(JoinHandle<Result<Option<Page>, ListError>>);
+
+#[derive(Debug)]
+struct Page {
+    objects: Vec<ListedObject>,
+    rest: List,
+    /// How many of the following pages ask only for keys.
+    skipped: u32,
+}
+
+#[derive(Debug)]
+enum Read {
+    Listed(Found),
+    Pending(JoinHandle<ReadResult>),
+}
 
 /// `None` if the key was deleted or has expired since the listing.
 type ReadResult = Result<Option<Found>, ObjectError>;
@@ -66,12 +88,13 @@ type PageResult = Result<Option<(Vec<Key>, List)>, ListError>;
 impl NextPage {
     /// Starts to fetch the next page of `list`, and retries for as long as `patience`.
     pub fn of(list: List, patience: Duration) -> Self {
-        Self(tokio::spawn(next_page(list, patience)))
+        Self(tokio::spawn(next_objects(list, 0, patience)))
     }
 }
 
 impl Reading {
-    /// Reads the objects of a bucket's listing, from this page on.
+    /// Reads the objects of a bucket's listing, from this page on. The listing must use the same r as
+    /// `options`.
     pub fn new(client: &Client, bucket: &Bucket, page: NextPage, options: ReadOptions) -> Self {
         Self { page: Some(page), ..Self::of_keys(client, bucket, Vec::new(), options) }
     }
@@ -83,7 +106,7 @@ impl Reading {
             bucket: bucket.clone(),
             options,
             is_strict: false,
-            keys: keys.into_iter(),
+            keys: without_values(keys).into_iter(),
             page: None,
             reads: VecDeque::new(),
             typical_bytes: FIRST_GUESS_BYTES,
@@ -109,7 +132,10 @@ impl Reading {
     pub async fn next_key(&mut self) -> anyhow::Result<Option<(Key, Option<Found>)>> {
         self.begin_reads().await?;
         let Some((key, read)) = self.reads.pop_front() else { return Ok(None) };
-        let mut object = read.await?;
+        let mut object = match read {
+            Read::Listed(found) => Ok(Some(found)),
+            Read::Pending(get) => get.await?,
+        };
         // The first large objects after many small ones may be more than the nodes send at
         // once. So only the oldest read is repeated, and no other begins meanwhile.
         if object.as_ref().is_err_and(|error| !error.is_refusal()) {
@@ -132,17 +158,24 @@ impl Reading {
 
     async fn begin_reads(&mut self) -> anyhow::Result<()> {
         while self.has_room() {
-            if let Some(key) = self.keys.next() {
-                let read = tokio::spawn(self.get(&key));
+            if let Some(ListedObject { key, value, .. }) = self.keys.next() {
+                let read = match value {
+                    Some(ListedValue::Siblings(all)) => Read::Listed(Found::Object(all)),
+                    Some(ListedValue::Typed(Outcome::Snapshot(Some(snapshot)))) => {
+                        Read::Listed(Found::Typed(snapshot))
+                    }
+                    _ => Read::Pending(tokio::spawn(self.get(&key))),
+                };
                 self.reads.push_back((key, read));
                 continue;
             }
             let Some(NextPage(page)) = self.page.take() else { break };
             let page = page.await?;
             let page = page.with_context(|| format!("cannot list the keys of {}", self.bucket))?;
-            if let Some((keys, list)) = page {
-                self.keys = keys.into_iter();
-                self.page = Some(NextPage::of(list, self.options.patience));
+            if let Some(Page { objects, rest, skipped }) = page {
+                self.keys = objects.into_iter();
+                let next = next_objects(rest, skipped, self.options.patience);
+                self.page = Some(NextPage(tokio::spawn(next)));
             }
         }
         Ok(())
@@ -201,6 +234,27 @@ pub fn listing(client: &Client, bucket: &Bucket, after: Option<Key>, r: Option<u
         list = list.r(r);
     }
     list
+}
+
+/// Like [`next_page`], with values unless `skipped` pages are still to do without them.
+async fn next_objects(
+    mut list: List,
+    mut skipped: u32,
+    patience: Duration,
+) -> Result<Option<Page>, ListError> {
+    if skipped == 0 {
+        match list.next_objects().await {
+            Ok(objects) => return Ok(objects.map(|objects| Page { objects, rest: list, skipped })),
+            // The values may have needed too much time or memory. Any other cause fails the keys too.
+            Err(_) => skipped = PAGES_WITHOUT_VALUES,
+        }
+    }
+    let page = next_page(list, patience).await?;
+    Ok(page.map(|(keys, rest)| Page { objects: without_values(keys), rest, skipped: skipped - 1 }))
+}
+
+fn without_values(keys: Vec<Key>) -> Vec<ListedObject> {
+    keys.into_iter().map(|key| ListedObject::new(key, None)).collect()
 }
 
 /// Returns the next keys and the rest of the listing, or `None` at its end.

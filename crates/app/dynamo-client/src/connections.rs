@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_messages::listing::LISTED_VALUES_FROM;
 use dynamo_messages::range::RANGES_FROM;
 use dynamo_messages::{
     ACTIVITY_FROM, ATTEMPTS_FROM, BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid,
@@ -224,6 +225,11 @@ impl NodeLink {
     /// The request in a form that the node can read. An older node would close the link on a form
     /// that it does not know.
     fn readable(&self, request: Request) -> Result<Request, AttemptError> {
+        if self.format < LISTED_VALUES_FROM
+            && let Request::ListObjects { bucket, after, prefix, limit, options } = request
+        {
+            return self.readable(Request::List { bucket, after, prefix, limit, options });
+        }
         if self.format < RANGES_FROM && matches!(request.plain(), Request::ListRange(_)) {
             return Err(self.too_old("a sorted listing", RANGES_FROM));
         }
@@ -364,6 +370,7 @@ fn lane_of(request: &Request) -> Lane {
         | Request::RemoveBucket { .. }
         | Request::ListBuckets
         | Request::ListFrom { .. }
+        | Request::ListObjects { .. }
         | Request::ListRange(_)
         | Request::Cluster
         | Request::Ring
@@ -557,6 +564,7 @@ fn is_of_format_2(request: &Request) -> bool {
         | Request::Time
         | Request::Update(_)
         | Request::ListFrom { .. }
+        | Request::ListObjects { .. }
         | Request::ListRange(_)
         | Request::Changes(_)
         | Request::Extended { .. } => false,

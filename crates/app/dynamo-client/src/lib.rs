@@ -91,6 +91,7 @@ pub use dynamo_datatypes::{
     self as datatypes, Command, CommandError, Contents, Kind, Outcome, Score, Snapshot,
 };
 pub use dynamo_messages::feed::{FeedPage, FeedSetting};
+pub use dynamo_messages::listing::{ListedObject, ListedValue};
 pub use dynamo_messages::range::Order;
 pub use dynamo_messages::{
     CHANGES_MAX, ClusterChange, ClusterView, Explanation, HintView, Invalid, LeftOverView,

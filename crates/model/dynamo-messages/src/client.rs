@@ -19,7 +19,7 @@ use dynamo_types::{
 use dynamo_versioning::{Content, Dot};
 
 use crate::feed::{FeedPage, FeedRefusal, FeedRequest};
-use crate::listing::BucketSize;
+use crate::listing::{BucketSize, ListedObject};
 use crate::range::{RangePage, RangeRefusal, RangeRequest};
 use crate::revocation::Revocation;
 
@@ -215,6 +215,20 @@ pub enum Request {
     /// Asks for the node's time, from which a client computes [`RequestExtras::time_limit`]. Only links of
     /// [`TIME_LIMITS_FROM`](crate::TIME_LIMITS_FROM) or later carry this request.
     Time,
+    /// Like `List`, but small values come with their keys. Only links of
+    /// [`LISTED_VALUES_FROM`](crate::listing::LISTED_VALUES_FROM) or later carry this request.
+    ListObjects {
+        /// The bucket to list.
+        bucket: Bucket,
+        /// Only keys after this one. The key itself need not exist.
+        after: Option<Key>,
+        /// Only keys that begin with these bytes.
+        prefix: Bytes,
+        /// At most this many keys, 1 to 1,000.
+        limit: u32,
+        /// Options that replace the bucket's settings.
+        options: Options,
+    },
 }
 
 /// A put or a delete. [`Mutation::new`] makes one without a context and with the default options.
@@ -383,15 +397,23 @@ pub enum Reply {
     Activity(String),
     /// The time that the timestamp of a new version would have at this node.
     Time(WallTime),
+    /// Answers [`Request::ListObjects`].
+    Objects {
+        /// Objects in the order of their positions. There may be none, even before the end.
+        objects: Vec<ListedObject>,
+        /// The `after` of the next page; `None` at the end of the bucket.
+        next: Option<Key>,
+    },
 }
 
 impl Reply {
-    /// The size of the values and lists in an object, or in the results of an update.
+    /// The size of the values and lists in an object, in a listing, or in the results of an update.
     #[must_use]
     pub fn value_bytes(&self) -> usize {
         match self.plain() {
             Self::Object(object) => object.siblings.iter().map(|sibling| sibling.value.len()).sum(),
             Self::Updated(updated) => updated.outcomes.iter().map(Outcome::size).sum(),
+            Self::Objects { objects, .. } => objects.iter().map(ListedObject::value_bytes).sum(),
             _ => 0,
         }
     }

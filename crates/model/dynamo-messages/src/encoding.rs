@@ -33,6 +33,7 @@ mod extras;
 mod feed;
 mod frame;
 mod layouts;
+mod listed_objects;
 mod range;
 mod repair;
 mod tables;

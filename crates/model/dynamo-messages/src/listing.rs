@@ -4,14 +4,20 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_types::{Bucket, Format, PartitionId, Position, RegisterTag};
+use dynamo_datatypes::Outcome;
+use dynamo_types::{Bucket, Format, Key, PartitionId, Position, RegisterTag};
 
+use crate::client::SiblingReply;
 use crate::peer::{OperationId, ScannedKey};
 
 /// The format that introduced these questions, and the requests and replies that build on them.
 pub const LISTING_FROM: Format = Format(3);
 /// The format that introduced [`PeerMessage::BucketScannedWithSizes`](crate::PeerMessage::BucketScannedWithSizes).
 pub const ROW_SIZES_FROM: Format = Format(6);
+/// The format that introduced listings with values.
+pub const LISTED_VALUES_FROM: Format = Format(7);
+/// Only shorter rows send their values with a listing, so the values of a page stay below 4 MiB.
+pub const LISTED_ROW_BYTES_MAX: usize = 4 << 10;
 /// The partitions of one [`BucketScan`]. This many take a quarter of a megabyte.
 pub const SCANNED_PARTITIONS_MAX: usize = 1 << 14;
 /// The buckets of one page of sizes.
@@ -47,6 +53,43 @@ pub struct BucketScanReply {
     pub reached: Position,
     /// The partitions for which the answer does not count, in ascending order.
     pub refused: Vec<PartitionId>,
+}
+
+/// A key of a listing with values.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ListedObject {
+    /// The key.
+    pub key: Key,
+    /// What a strict get with the listing's r would have found. `None` says nothing about the key: read it
+    /// with a get. The causes include a large value, replicas that differ, and a linearizable bucket.
+    pub value: Option<ListedValue>,
+}
+
+impl ListedObject {
+    /// Takes the fields in their declared order.
+    #[must_use]
+    pub fn new(key: Key, value: Option<ListedValue>) -> Self {
+        Self { key, value }
+    }
+
+    pub(crate) fn value_bytes(&self) -> usize {
+        match &self.value {
+            Some(ListedValue::Siblings(all)) => all.iter().map(|it| it.value.len()).sum(),
+            Some(ListedValue::Typed(outcome)) => outcome.size(),
+            None => 0,
+        }
+    }
+}
+
+/// A value that came with a listing. It has no context, so a put that replaces it needs a get first.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ListedValue {
+    /// The visible versions of an object; at least one.
+    Siblings(Vec<SiblingReply>),
+    /// The result of [`Command::Read`](dynamo_datatypes::Command::Read) for a typed value that exists.
+    Typed(Outcome),
 }
 
 /// How much a bucket holds.

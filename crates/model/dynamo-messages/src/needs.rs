@@ -13,7 +13,7 @@ use crate::comparison::COMPARISONS_FROM;
 use crate::feed::FEEDS_FROM;
 use crate::health::HEALTH_FROM;
 use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
-use crate::listing::{BucketScanReply, LISTING_FROM, ROW_SIZES_FROM};
+use crate::listing::{BucketScanReply, LISTED_VALUES_FROM, LISTING_FROM, ROW_SIZES_FROM};
 use crate::patches::{PATCHES_FROM, has_patchable};
 use crate::peer::{
     BACKLOGS_FROM, FORWARDED_SETTINGS_FROM, PeerMessage, REPAIR_PAUSES_FROM, ReadOutcome,
@@ -143,6 +143,7 @@ impl PeerMessage {
             Self::CatchUp { .. } => Needs::Link(CATCH_UP_FROM),
             Self::ScanRange(_) | Self::RangeScanned(_) => Needs::Cluster(RANGES_FROM),
             Self::ScanRangeCompact(_) => Needs::Cluster(COMPACT_SCANS_FROM),
+            Self::ScanBucketWithValues(_) => Needs::Cluster(LISTED_VALUES_FROM),
             Self::BucketScannedWithSizes { .. } => Needs::Cluster(ROW_SIZES_FROM),
             Self::Health(_) => Needs::Link(HEALTH_FROM),
             Self::AskActivity { .. } => Needs::Link(ACTIVITY_FROM),

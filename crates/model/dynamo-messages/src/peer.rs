@@ -569,6 +569,9 @@ pub enum PeerMessage {
     /// Like [`ScanRange`](Self::ScanRange), but the partitions may come in any order. Consecutive
     /// partitions with the same configuration share one tag on the wire.
     ScanRangeCompact(RangeScan),
+    /// Like [`ScanBucket`](Self::ScanBucket), but the answer keeps the values of the rows below
+    /// [`LISTED_ROW_BYTES_MAX`](crate::listing::LISTED_ROW_BYTES_MAX).
+    ScanBucketWithValues(BucketScan),
 }
 
 /// Asks a replica whether it has garbage-collected versions that a get found on another replica

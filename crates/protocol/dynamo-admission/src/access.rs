@@ -79,7 +79,10 @@ impl<'a> Work<'a> {
             | Request::Time
             // This is a single lookup, and native clients use it as their liveness probe.
             | Request::GetBucket { .. } => Self::Exempt,
-            Request::List { limit, .. } | Request::ListFrom { limit, .. } | Request::ListRange(RangeRequest { limit, .. }) => {
+            Request::List { limit, .. }
+            | Request::ListFrom { limit, .. }
+            | Request::ListObjects { limit, .. }
+            | Request::ListRange(RangeRequest { limit, .. }) => {
                 let keys = (*limit).min(LIST_LIMIT_MAX);
                 Self::Listing { permits: 1 + (keys / KEYS_PER_PERMIT) as usize }
             }

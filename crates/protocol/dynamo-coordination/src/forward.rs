@@ -232,6 +232,7 @@ impl Forward {
             | Reply::ChangesRefused { .. }
             | Reply::Plan(_)
             | Reply::Listed { .. }
+            | Reply::Objects { .. }
             | Reply::Range(_)
             | Reply::RangeRefused { .. }
             | Reply::Updated(_)

@@ -1,7 +1,7 @@
 //! Lists a page of a bucket's keys.
 //!
 //! Keys come in the order of their positions on the ring, so a page can begin at any position. For
-//! each partition, r replicas send their records without values, and the listing merges them as a
+//! each partition, r replicas send their records, usually without values, and the listing merges them as a
 //! get would. A key is listed if a get would find a value. If fewer than r replicas show a value, the
 //! key is read twice, as `candidates.rs` explains.
 //!
@@ -96,7 +96,8 @@ pub enum ListEffect {
     Ask(Question),
     /// The page is finished. Emitted once.
     Page {
-        /// The keys in the listing's order, with their merged records.
+        /// The keys in the listing's order, with their merged records. A record has values only if r
+        /// replicas have sent the same ones.
         keys: Vec<ScannedKey>,
         /// The key after which the next page begins, or `None` at the end of the bucket. It is the
         /// last of `keys`, unless the page is empty or is a range that ended early.
@@ -275,6 +276,8 @@ impl List {
         }
         // Records in `ahead` stay: as in a get, merging a further replica's record is harmless.
         let end = self.plan.count.last_position(partition);
+        let from_start = self.ahead.values_mut().skip_while(|it| it.partition < partition);
+        from_start.take_while(|it| it.partition == partition).for_each(|it| it.may_differ = true);
         self.scans[index] = PartitionScan::new(partition, replicas, needed, end);
         self.add_sources(index);
     }
@@ -369,7 +372,8 @@ impl List {
             if first.get().is_doubtful(needed, &self.plan) {
                 return Some(first.key().0);
             }
-            let ((_, key), Candidate { record, .. }) = first.remove_entry();
+            let ((_, key), candidate) = first.remove_entry();
+            let record = candidate.into_record(needed);
             if !self.plan.has_value(&record) {
                 continue;
             }

@@ -66,7 +66,10 @@ impl Route {
             Request::Mutate(_) | Request::Renew { .. } => Self::Put,
             Request::Update(update) if update.is_read() => Self::Get,
             Request::Update(_) => Self::Put,
-            Request::List { .. } | Request::ListFrom { .. } | Request::ListRange(_) => Self::List,
+            Request::List { .. }
+            | Request::ListFrom { .. }
+            | Request::ListObjects { .. }
+            | Request::ListRange(_) => Self::List,
             Request::Changes(_) => Self::Changes,
             _ => Self::Other,
         }

@@ -37,6 +37,7 @@ operations! {
     Read "List": Request::List { .. },
     Read "ListFrom": Request::ListFrom { .. },
     Read "ListRange": Request::ListRange(_),
+    Read "ListObjects": Request::ListObjects { .. },
     Read "Changes": Request::Changes(_),
     Read "Explain": Request::Explain { .. },
     Write "Mutate": Request::Mutate(_),

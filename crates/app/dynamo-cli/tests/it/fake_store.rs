@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 
 use dynamo_messages::datatypes::Replica;
 use dynamo_messages::feed::FeedSetting;
+use dynamo_messages::listing::{ListedObject, ListedValue};
 use dynamo_messages::range::{RangePage, RangeRequest};
 use dynamo_messages::{
     ClusterChange, ClusterView, Explanation, Failure, HintView, Invalid, LeftOverView, LinkView,
@@ -70,6 +71,8 @@ struct Store {
     outdated_plans: usize,
     /// Whether listings fail.
     unlistable: bool,
+    /// Whether listings bring the values of objects. `Some(false)` lets such listings fail.
+    lists_values: Option<bool>,
     /// What another client writes to an object after its next read.
     rival: Option<(ObjectName, SiblingReply)>,
     /// An object that another client creates after so many further listings.
@@ -249,6 +252,11 @@ impl FakeStore {
         self.store.lock().unwrap().last_r
     }
 
+    /// Lets listings with values bring them, or fail. By default they bring only keys.
+    pub(crate) fn list_values(&self, succeeds: bool) {
+        self.store.lock().unwrap().lists_values = Some(succeeds);
+    }
+
     pub(crate) fn sloppy_gets(&self) -> u64 {
         self.store.lock().unwrap().sloppy_gets
     }
@@ -381,6 +389,17 @@ impl Store {
         reply.with(ReplyExtras::of_version(version(self)))
     }
 
+    /// Leaves out the values of keys that end in 7.
+    fn with_values(&self, bucket: &Bucket, ListPage { keys, more }: ListPage) -> Reply {
+        let next = keys.last().filter(|_| more).cloned();
+        let listed = |key: Key| {
+            let name = ObjectName { bucket: bucket.clone(), key };
+            let siblings = self.objects.get(&name).filter(|_| !name.key.as_bytes().ends_with(b"7"));
+            ListedObject::new(name.key, siblings.cloned().map(ListedValue::Siblings))
+        };
+        Reply::Objects { objects: keys.into_iter().map(listed).collect(), next }
+    }
+
     fn answer(&mut self, node: NodeId, request: Request) -> Reply {
         let replication = self.replication.unwrap_or(Replication::new(1).unwrap());
         if let Request::Get { options, .. }
@@ -445,6 +464,18 @@ impl Store {
                 let value = self.typed.entry(update.name).or_insert_with(new);
                 let outcomes = value.run_all(dynamo_cli::clock::wall(), &update.commands);
                 Reply::Updated(Updated::new(outcomes, None))
+            }
+            Request::ListObjects { .. } if self.lists_values == Some(false) => {
+                Reply::Failed(Failure::NotEnoughReplicas { reached: 0, needed: 1 })
+            }
+            Request::ListObjects { bucket, after, prefix, limit, options } => {
+                let list = Request::List { bucket: bucket.clone(), after, prefix, limit, options };
+                match self.answer(node, list) {
+                    Reply::Page(page) if self.lists_values.is_some() => {
+                        self.with_values(&bucket, page)
+                    }
+                    reply => reply,
+                }
             }
             Request::List { .. } if self.unlistable => {
                 Reply::Failed(Failure::Overloaded { retry_after_ms: 1000 })

@@ -3,6 +3,8 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::Stdio;
 
+use dynamo_types::Format;
+
 use crate::fake_store::{FakeStore, argument, assert_says, text};
 
 fn records(count: u32) -> String {
@@ -138,6 +140,28 @@ fn the_sample_of_the_manual_is_imported_and_verified() {
         store.must(&[command, "catalogue", sample]);
     }
     assert!(text(&store.dynamo(&["get", "catalogue", "milk"]).stdout).contains("Whole milk"));
+}
+
+#[test]
+fn export_and_backup_get_only_the_values_that_the_listing_lacks() {
+    let mut exports = Vec::new();
+    // There are two pages, and every tenth value is left out.
+    for (format, succeeds, gets) in
+        [(Format::NEWEST, true, 110), (Format::NEWEST, false, 1100), (Format(6), true, 1100)]
+    {
+        let store = FakeStore::with_formats([format]);
+        store.dynamo_with_input(&["import", "b", "-"], records(1100).as_bytes());
+        store.list_values(succeeds);
+        store.take_read_quorums();
+        exports.push(store.must(&["export", "b"]).stdout);
+        let export = store.take_read_quorums().len();
+        store.must(&["backup", argument(&store.path("backup")), "--bucket", "b"]);
+        for reads in [export, store.take_read_quorums().len()] {
+            assert!((gets..gets + 100).contains(&reads), "{format}, {succeeds}: {reads} reads");
+        }
+    }
+    assert_eq!(text(&exports[0]).lines().count(), 1100);
+    assert!(exports.iter().all(|export| *export == exports[0]));
 }
 
 #[test]

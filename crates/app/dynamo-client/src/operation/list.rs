@@ -1,6 +1,7 @@
 //! Listing the keys of a bucket.
 
 use bytes::Bytes;
+use dynamo_messages::listing::ListedObject;
 use dynamo_messages::range::{KeyRange, Order, RangePage, RangeRequest};
 use dynamo_messages::{Invalid, ListPage, Options, Reply, Request};
 use dynamo_types::limits::{KEY_BYTES_MAX, LIST_LIMIT_MAX};
@@ -99,26 +100,46 @@ impl List {
     /// # Errors
     /// See [`ListError`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<Key>>, ListError> {
+        let page = self.next(false).await?;
+        Ok(page.map(|objects| objects.into_iter().map(|object| object.key).collect()))
+    }
+
+    /// Like [`next_page`](Self::next_page), but most values below 4 KiB come with their keys. Read
+    /// the others with gets. No values come in a sorted listing, or before the cluster uses format 7.
+    ///
+    /// # Errors
+    /// See [`ListError`].
+    pub async fn next_objects(&mut self) -> Result<Option<Vec<ListedObject>>, ListError> {
+        self.next(true).await
+    }
+
+    async fn next(&mut self, wants_values: bool) -> Result<Option<Vec<ListedObject>>, ListError> {
         // A node's decoder would reject the request, and close the link.
         if self.range.prefix.len() > KEY_BYTES_MAX {
             let detail = format!("a prefix has at most {KEY_BYTES_MAX} bytes");
             return Err(ListError::Invalid { reason: Invalid::Option, detail });
         }
         while !self.ended {
-            let request = |attempt| self.request(attempt);
+            let request = |attempt| self.request(attempt, wants_values);
             match self.client.call(self.call.clone(), request).await?.1 {
                 Reply::EmptyPage { next } => self.range.after = Some(next),
                 Reply::Page(ListPage { keys, more }) => {
                     self.ended = !more || keys.is_empty();
                     if let Some(last) = keys.last() {
                         self.range.after = Some(last.clone());
-                        return Ok(Some(keys));
+                        return Ok(Some(without_values(keys)));
+                    }
+                }
+                Reply::Objects { objects, next } => {
+                    (self.ended, self.range.after) = (next.is_none(), next);
+                    if !objects.is_empty() {
+                        return Ok(Some(objects));
                     }
                 }
                 Reply::Range(RangePage { keys, next, .. }) => {
                     (self.ended, self.range.after) = (next.is_none(), next);
                     if !keys.is_empty() {
-                        return Ok(Some(keys));
+                        return Ok(Some(without_values(keys)));
                     }
                 }
                 Reply::RangeRefused { detail, .. } => {
@@ -130,15 +151,22 @@ impl List {
         Ok(None)
     }
 
-    fn request(&self, attempt: Attempt) -> Request {
+    fn request(&self, attempt: Attempt, wants_values: bool) -> Request {
         let (bucket, range, limit) = (self.bucket.clone(), self.range.clone(), self.limit);
         let options = Options { timeout_ms: Some(attempt.timeout_ms), ..self.options };
         if !self.is_sorted {
             let KeyRange { after, prefix, .. } = range;
+            if wants_values {
+                return Request::ListObjects { bucket, after, prefix, limit, options };
+            }
             return Request::List { bucket, after, prefix, limit, options };
         }
         let mut request = RangeRequest::new(bucket, range, limit);
         request.options = options;
         Request::ListRange(request)
     }
+}
+
+fn without_values(keys: Vec<Key>) -> Vec<ListedObject> {
+    keys.into_iter().map(|key| ListedObject::new(key, None)).collect()
 }

@@ -146,6 +146,13 @@ fn samples() -> Vec<Request> {
             options,
         },
         Request::ListRange(RangeRequest::new(bucket(), KeyRange::default(), 1)),
+        Request::ListObjects {
+            bucket: bucket(),
+            after: None,
+            prefix: Bytes::new(),
+            limit: 1,
+            options,
+        },
         Request::Changes(FeedRequest::new(bucket(), None)),
         Request::Explain { name: name("k"), timeout_ms: None },
         put("k"),

@@ -252,6 +252,7 @@ const NATIVE: &[(&[Value], &str, Make)] = &[
     (OBJECT, "List", |to, _| Request::List { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
     (LISTED, "ListFrom", |to, _| Request::ListFrom { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
     (&[Value::Object, Value::ManyKeys], "ListRange", |to, _| Request::ListRange(RangeRequest::new(to.name.bucket.clone(), KeyRange::new(Order::Descending), 1000))),
+    (&[Value::Object, Value::Set, Value::ManyKeys], "ListObjects", |to, _| Request::ListObjects { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
     (&[Value::ManyKeys], "Changes", |to, _| Request::Changes(FeedRequest::new(to.name.bucket.clone(), to.cursor.clone()))),
     (HASH, "BucketSizes", |_, _| Request::BucketSizes { after: None, options: Options::default() }),
     (HASH, "DeleteKeys", |to, _| Request::DeleteKeys { bucket: to.name.bucket.clone(), after: None, options: Options::default() }),

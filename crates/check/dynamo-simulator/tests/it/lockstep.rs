@@ -23,6 +23,7 @@ mod large;
 mod last_write_wins;
 mod leaving;
 pub(crate) mod linearizable;
+mod listed_values;
 mod listings;
 mod lone_replicas;
 mod long_life;

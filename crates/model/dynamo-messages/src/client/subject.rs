@@ -73,6 +73,7 @@ impl Request {
             | Self::Update(Update { options, .. })
             | Self::List { options, .. }
             | Self::ListFrom { options, .. }
+            | Self::ListObjects { options, .. }
             | Self::ListRange(RangeRequest { options, .. })
             | Self::BucketSizes { options, .. }
             | Self::Changes(FeedRequest { options, .. })
@@ -108,6 +109,7 @@ impl Request {
             Self::Explain { name, .. } => Subject::Keys(Some(&name.bucket)),
             Self::List { bucket, .. }
             | Self::ListFrom { bucket, .. }
+            | Self::ListObjects { bucket, .. }
             | Self::ListRange(RangeRequest { bucket, .. })
             | Self::Changes(FeedRequest { bucket, .. })
             | Self::DeleteKeys { bucket, .. } => Subject::Keys(Some(bucket)),

@@ -215,6 +215,7 @@ messages! {
         215 "scan range" => ScanRange(scan: RangeScan),
         216 "range scanned" => RangeScanned(reply: RangeScanReply),
         230 "scan range compact" => ScanRangeCompact(scan: CompactRangeScan),
+        231 "scan bucket with values" => ScanBucketWithValues(scan: BucketScan),
         217 "ask activity" => AskActivity { round: u64 },
         218 "replaced requests" => ReplacedRequests {
             operation: OperationId,
@@ -392,6 +393,13 @@ messages! {
         111 "revocations" => Revocations,
         113 "activity" => Activity,
         114 "time" => Time,
+        120 "list objects" => ListObjects {
+            bucket: Bucket,
+            after: Option<Key>,
+            prefix: Bounded<KEY_BYTES_MAX>,
+            limit: u32,
+            options: Options,
+        },
     } else |head| {
         Self::Extended { request, extras } => encode_request(head, request, extras),
     }
@@ -458,6 +466,10 @@ messages! {
         172 "range" => Range(page: RangePage),
         174 "activity" => Activity(json: Text<OVERVIEW_BYTES_MAX>),
         175 "time" => Time(time: WallTime),
+        180 "objects" => Objects {
+            objects: List<ListedObject, { LIST_LIMIT_MAX as usize }>,
+            next: Option<Key>,
+        },
         173 "range refused" => RangeRefused { reason: RangeRefusal, detail: Text<TEXT_BYTES_MAX> },
     } else |head| {
         Self::Extended { reply, extras } => encode_reply(head, reply, extras),

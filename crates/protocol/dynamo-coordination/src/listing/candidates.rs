@@ -25,6 +25,8 @@ pub(super) struct Candidate {
     /// The replicas whose own record has a value.
     holders: SmallVec<[NodeId; 2]>,
     is_read_again: bool,
+    /// Whether the records had different versions or values, or may come from two configurations.
+    pub(super) may_differ: bool,
 }
 
 impl Candidate {
@@ -34,14 +36,27 @@ impl Candidate {
             partition,
             holders: SmallVec::new(),
             is_read_again: false,
+            may_differ: false,
         }
     }
 
     pub(super) fn merge(&mut self, from: NodeId, record: &Record, plan: &ListPlan) {
+        self.may_differ |= !self.record.is_empty() && self.record.siblings() != record.siblings();
         if !self.holders.contains(&from) && plan.has_value(record) {
             self.holders.push(from);
         }
         self.record.merge(record);
+    }
+
+    /// The merged record. It keeps its values only if r replicas have sent the same versions. A get would
+    /// then return the same record, without a collection check or a repair.
+    pub(super) fn into_record(self, needed: u8) -> Record {
+        let is_agreed = !self.may_differ && self.holders.len() >= needed.into();
+        if is_agreed || self.record.value_bytes() == 0 {
+            self.record
+        } else {
+            self.record.without_values()
+        }
     }
 
     /// Whether the key has a value so far, or had one in the first read.

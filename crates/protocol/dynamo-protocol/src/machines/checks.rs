@@ -67,6 +67,7 @@ impl Checks<'_> {
             Request::Extended { .. }
             | Request::List { .. }
             | Request::ListFrom { .. }
+            | Request::ListObjects { .. }
             | Request::ListRange(_)
             | Request::BucketSizes { .. }
             | Request::Changes(_)

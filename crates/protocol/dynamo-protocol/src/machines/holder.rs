@@ -35,6 +35,7 @@ use reads::{PendingRead, READS_PER_QUESTION};
 use walks::Walks;
 
 pub(crate) use reads::{OwnAnswer, pieces};
+pub(crate) use scans::ScanForm;
 pub(crate) use walks::OwnReply;
 
 /// Reads that may wait for this node's disk. Beyond that the node refuses those of its

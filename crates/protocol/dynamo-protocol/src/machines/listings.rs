@@ -13,6 +13,7 @@ mod deletions;
 mod explains;
 mod lists;
 mod range_layout;
+mod values;
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -74,7 +75,11 @@ enum Operation {
 
 impl ListingsState {
     pub(crate) fn new() -> Self {
-        Self { operations: Table::new(Owner::Listings), deletes: VecDeque::new(), range_layout: RangeLayout::default() }
+        Self {
+            operations: Table::new(Owner::Listings),
+            deletes: VecDeque::new(),
+            range_layout: RangeLayout::default(),
+        }
     }
 
     /// The next delete to begin, and the deletion that waits for its reply.

@@ -22,7 +22,7 @@ use crate::machines::base::replies::{OVERLOADED, Origin};
 use crate::machines::base::{Base, Owner, Page, ScanOwner, invalid};
 use crate::machines::checks::KeyRequest;
 use crate::machines::health::HeldWrite;
-use crate::machines::holder::{OwnAnswer, OwnReply};
+use crate::machines::holder::{OwnAnswer, OwnReply, ScanForm};
 use crate::machines::listings::ListPurpose;
 use crate::machines::membership::{Screened, UNCONFIRMED};
 use crate::machines::transfers::{Commit, LayoutOrigin, TransferFacts};
@@ -122,6 +122,11 @@ impl Node {
             Request::List { bucket, after, prefix, limit, options } => {
                 let after = after.map(|key| Position::of(&bucket, &key));
                 let purpose = ListPurpose::Answer(client);
+                self.listings().list_requested(purpose, bucket, after, prefix, limit, options)?;
+            }
+            Request::ListObjects { bucket, after, prefix, limit, options } => {
+                let after = after.map(|key| Position::of(&bucket, &key));
+                let purpose = ListPurpose::AnswerWithValues(client);
                 self.listings().list_requested(purpose, bucket, after, prefix, limit, options)?;
             }
             Request::ListFrom { bucket, after, prefix, limit, options } => {
@@ -396,9 +401,16 @@ impl Node {
             }
             PeerMessage::Scan(scan) => self.holder().replica_scan_received(from, scan),
             PeerMessage::ScanReply(reply) => self.listings().scan_answered(from, reply),
-            PeerMessage::ScanRange(scan) | PeerMessage::ScanRangeCompact(scan) => self.holder().range_scan_received(from, scan),
+            PeerMessage::ScanRange(scan) | PeerMessage::ScanRangeCompact(scan) => {
+                self.holder().range_scan_received(from, scan)
+            }
             PeerMessage::RangeScanned(reply) => self.listings().range_scan_answered(from, reply),
-            PeerMessage::ScanBucket(scan) => self.holder().bucket_scan_received(from, scan),
+            PeerMessage::ScanBucket(scan) => {
+                self.holder().bucket_scan_received(from, scan, ScanForm::Keys)
+            }
+            PeerMessage::ScanBucketWithValues(scan) => {
+                self.holder().bucket_scan_received(from, scan, ScanForm::SmallValues)
+            }
             PeerMessage::BucketScanned(reply) => {
                 self.listings().bucket_scan_answered(from, reply, &[]);
             }

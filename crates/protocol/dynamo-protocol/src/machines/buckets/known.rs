@@ -106,6 +106,7 @@ fn refusal_after_loss(request: &Request) -> Option<Failure> {
         | Request::Update(_)
         | Request::List { .. }
         | Request::ListFrom { .. }
+        | Request::ListObjects { .. }
         | Request::ListRange(_)
         | Request::BucketSizes { .. }
         | Request::DeleteKeys { .. }

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use dynamo_ledger::Version;
 use dynamo_messages::ScannedKey;
+use dynamo_messages::listing::LISTED_ROW_BYTES_MAX;
 use dynamo_register::requests;
 use dynamo_types::{Instant, ObjectName, PartitionId, Position, Reconciliation, RegisterTag};
 use dynamo_versioning::{Record, View};
@@ -40,6 +41,7 @@ pub(super) struct ScanAnswer {
     pub(super) stop_at: Instant,
     /// Whether the scan has reached a bound or an unreadable row.
     pub(super) is_over: bool,
+    pub(super) keeps_small_values: bool,
     pub(super) sizes: RowSizes,
     refused: Vec<PartitionId>,
     keys: Vec<ScannedKey>,
@@ -106,6 +108,7 @@ impl Holder<'_> {
             missing: limit,
             stop_at: self.base.deadline_in(remaining_ms / 2),
             is_over: false,
+            keeps_small_values: false,
             sizes: Vec::new(),
             refused: Vec::new(),
             keys: Vec::new(),
@@ -158,7 +161,9 @@ impl Holder<'_> {
         let has_value = self.has_value(&record, reconciliation);
         answer.missing = answer.missing.saturating_sub(has_value.into());
         answer.read_bytes += row_bytes;
-        let record = record.without_values();
+        // A head has a longer row, so its empty values are never taken for the real ones.
+        let keeps_values = answer.keeps_small_values && has_value && row_bytes < LISTED_ROW_BYTES_MAX;
+        let record = if keeps_values { record } else { record.without_values() };
         answer.reply_bytes += name.key.as_bytes().len() + record.encoded_len();
         answer.keys.push(ScannedKey { key: name.key, record });
         answer.is_over = answer.missing == 0

@@ -30,11 +30,21 @@ const SAMPLE_ROWS: u32 = 48;
 /// Up to this average size, reading a record in passing costs a fraction of loading it.
 const SHORT_RECORD_BYTES: u64 = 4096;
 
+/// What the answer to a scan contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ScanForm {
+    /// Records without their values.
+    Keys,
+    /// Small rows keep their values.
+    SmallValues,
+    /// Like `Keys`, as the reply to a [`ReplicaScan`].
+    OnePartition,
+}
+
 /// A scan under way.
 #[derive(Debug)]
 pub(super) struct ScanWalk {
-    /// Whether the asker has sent a [`ReplicaScan`], and expects the matching reply.
-    is_of_one_partition: bool,
+    form: ScanForm,
     /// Its partitions have moved to `answer`.
     question: BucketScan,
     answer: ScanAnswer,
@@ -64,16 +74,23 @@ fn matches(question: &BucketScan, name: &ObjectName) -> bool {
 
 impl Holder<'_> {
     /// Asks a node, which may be this one, for keys.
-    pub(crate) fn ask_for_keys(&mut self, to: NodeId, question: BucketScan) {
+    pub(crate) fn ask_for_keys(&mut self, to: NodeId, question: BucketScan, form: ScanForm) {
         if to == self.base.here {
-            self.begin_scan(Asker::Here, false, question);
+            self.begin_scan(Asker::Here, form, question);
+        } else if form == ScanForm::SmallValues {
+            self.base.send(to, Lane::Background, PeerMessage::ScanBucketWithValues(question));
         } else {
             self.base.send(to, Lane::Background, PeerMessage::ScanBucket(question));
         }
     }
 
-    pub(crate) fn bucket_scan_received(&mut self, from: NodeId, question: BucketScan) {
-        self.begin_scan(Asker::Peer(from), false, question);
+    pub(crate) fn bucket_scan_received(
+        &mut self,
+        from: NodeId,
+        question: BucketScan,
+        form: ScanForm,
+    ) {
+        self.begin_scan(Asker::Peer(from), form, question);
     }
 
     /// A coordinator of an older release asks about one partition.
@@ -83,13 +100,13 @@ impl Holder<'_> {
         let after = scan.after.map(|(position, _)| position);
         let question =
             BucketScan { operation, bucket, prefix, after, partitions, limit, remaining_ms };
-        self.begin_scan(Asker::Peer(from), true, question);
+        self.begin_scan(Asker::Peer(from), ScanForm::OnePartition, question);
     }
 
-    fn begin_scan(&mut self, asker: Asker, is_of_one_partition: bool, mut question: BucketScan) {
+    fn begin_scan(&mut self, asker: Asker, form: ScanForm, mut question: BucketScan) {
         let partitions = core::mem::take(&mut question.partitions);
         let mut scan = ScanWalk {
-            is_of_one_partition,
+            form,
             answer: self.begin_answer(asker, partitions, question.limit, question.remaining_ms),
             tries_prefix: false,
             uses_index: self.base.replica.is_indexed(),
@@ -99,6 +116,7 @@ impl Holder<'_> {
             reached: question.after,
             question,
         };
+        scan.answer.keeps_small_values = form == ScanForm::SmallValues;
         match (self.next_page(&scan), asker) {
             (_, Asker::Peer(_)) if self.state.walks.is_full() => _ = self.answer_scan(scan),
             (Some(first), _) if scan.question.bucket.is_linearizable() => {
@@ -265,7 +283,7 @@ impl Holder<'_> {
         let (operation, reached) = (question.operation, reached.unwrap_or(Position(0)));
         let reply = BucketScanReply { operation, keys, reached, refused };
         let Asker::Peer(node) = asker else { return Some((reply, sizes)) };
-        if scan.is_of_one_partition {
+        if scan.form == ScanForm::OnePartition {
             let reply = self.of_one_partition(first, reply);
             self.base.send(node, Lane::Background, PeerMessage::ScanReply(reply));
         } else if sizes.is_empty() || self.membership.format() < ROW_SIZES_FROM {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use dynamo_coordination::listing::pacing::{Backoff, Pace};
 use dynamo_coordination::listing::{AnyList, List, ListEffect, ListPlan, Question, RangeList};
 use dynamo_datatypes::Kind;
-use dynamo_messages::listing::LISTING_FROM;
+use dynamo_messages::listing::{LISTED_VALUES_FROM, LISTING_FROM};
 use dynamo_messages::range::{
     KeyRange, RANGES_FROM, RangePage, RangeRefusal, RangeRequest, RangeScan, RangeScanReply,
 };
@@ -24,10 +24,11 @@ use dynamo_types::{
 };
 use dynamo_versioning::Content;
 
-use super::{Listings, Operation};
+use super::{Listings, Operation, values};
 use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::invalid;
+use crate::machines::holder::ScanForm;
 use crate::machines::stragglers::REVIEW_INTERVAL;
 
 /// A page to list.
@@ -65,6 +66,8 @@ pub(crate) enum ListPurpose {
     Answer(ClientId),
     /// The client continues after a position, not after a key.
     AnswerWithPosition(ClientId),
+    /// The client also wants the small values.
+    AnswerWithValues(ClientId),
     /// The client wants these keys in sorted order. The listing has no position or prefix of its own.
     AnswerRange(ClientId, KeyRange),
     /// This operation deletes the keys.
@@ -173,7 +176,8 @@ impl Listings<'_> {
             plan.partitions = groups.representatives().map(with_replicas).collect();
             (AnyList::Range(RangeList::new(plan, groups, range.clone(), r)), tags)
         } else {
-            plan.partitions = count.partitions().filter(|id| *id >= first).map(with_replicas).collect();
+            plan.partitions =
+                count.partitions().filter(|id| *id >= first).map(with_replicas).collect();
             (AnyList::Ring(List::needing(plan, r)), Arc::new(self.registers.tags()))
         };
         let has_one_source = listing.needed.of(n) == 1 && n.get() > 1;
@@ -316,6 +320,14 @@ impl Listings<'_> {
                 });
                 self.base.reply(client, reply);
             }
+            ListPurpose::AnswerWithValues(client) => {
+                let now = self.time.cluster_time().likely;
+                let reply = outcome.map_or_else(Reply::Failed, |(keys, next)| {
+                    let objects = values::listed_objects(&list.listing.bucket, keys, now);
+                    Reply::Objects { objects, next }
+                });
+                self.base.reply(client, reply);
+            }
             ListPurpose::AnswerRange(client, _) => {
                 let reply = range_page(outcome, list.machine.nodes_without_index().len());
                 self.base.reply(client, reply);
@@ -386,7 +398,12 @@ impl Listings<'_> {
                     limit,
                     remaining_ms,
                 };
-                self.holder().ask_for_keys(node, scan);
+                // Only its leader can read the value of a linearizable key.
+                let has_values = matches!(listing.purpose, ListPurpose::AnswerWithValues(_))
+                    && !listing.bucket.is_linearizable()
+                    && self.membership.format() >= LISTED_VALUES_FROM;
+                let form = if has_values { ScanForm::SmallValues } else { ScanForm::Keys };
+                self.holder().ask_for_keys(node, scan, form);
             }
         }
     }

@@ -131,6 +131,7 @@ impl Claim {
             | PeerMessage::ReadSince { .. }
             | PeerMessage::Scan(_)
             | PeerMessage::ScanBucket(_)
+            | PeerMessage::ScanBucketWithValues(_)
             | PeerMessage::ScanRange(_)
             | PeerMessage::ScanRangeCompact(_)
             | PeerMessage::AskLog { .. }
