@@ -26,7 +26,6 @@ from urllib.parse import quote
 from urllib.request import Request, urlopen
 
 WAIT_MS = 30_000
-MISSING_MAX = 1  # N minus a majority, for N = 3.
 SCHEMA = """
     PRAGMA journal_mode = WAL;
     CREATE TABLE IF NOT EXISTS progress (id INTEGER PRIMARY KEY CHECK (id = 1), cursor TEXT NOT NULL);
@@ -68,7 +67,7 @@ class Bucket:
         after = f"&cursor={cursor}" if cursor else ""
         for _ in self.nodes:
             page = self._json(f"/v1/changes/{self.name}?wait_ms={wait_ms}{after}")
-            if page["missing"] <= MISSING_MAX:
+            if page["has_quorum"]:
                 break
             # This node may be on the wrong side of a network partition, so try the next one.
             self.nodes = [*self.nodes[1:], self.nodes[0]]

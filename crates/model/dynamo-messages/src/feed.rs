@@ -12,6 +12,8 @@ use crate::client::Options;
 
 /// The format that introduced feeds.
 pub const FEEDS_FROM: Format = Format(5);
+/// The format that introduced [`FeedPage::has_quorum`], and cursors that count lost logs by replica set.
+pub const FEED_QUORUMS_FROM: Format = Format(7);
 /// The longest wait for a change. Proxies commonly end a silent request after a minute.
 pub const FEED_WAIT_MS_MAX: u32 = 50_000;
 /// The longest cursor: 34 characters for each of 2,048 members, and some to spare.
@@ -94,6 +96,9 @@ pub struct FeedPage {
     pub more: bool,
     /// The members that did not answer, or whose log counts as lost.
     pub missing: u32,
+    /// Whether the page includes the logs of a majority of every key's replicas. If not, its node may be
+    /// partitioned from the others, and another node may report more keys.
+    pub has_quorum: bool,
 }
 
 /// Why a node gives no page. Repeating the request does not help.
@@ -148,7 +153,8 @@ pub struct LogQuestion {
     pub bucket: Bucket,
     /// The feed's id in the coordinator's settings. A member with another one does not answer.
     pub feed: u64,
-    /// A digest of the coordinator's members. A member that knows others does not answer.
+    /// A digest of the coordinator's members, and of its replica sets if it counts losses by them. A member
+    /// that knows others does not answer.
     pub members: u64,
     /// The first entry to read.
     pub start: LogStart,

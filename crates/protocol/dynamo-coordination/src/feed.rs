@@ -2,9 +2,14 @@
 //! (protocol rule 18).
 //!
 //! Every replica logs a change. Only the last F + 1 mentions are sure to come after a majority has it,
-//! where F is N minus a majority. So a cursor may lose F logs, and no more.
+//! where F is N minus a majority. So a cursor may lose F logs of each replica set, and no more.
+//!
+//! Counting by replica set is safe only if all changes that the cursor has yet to report were logged by the
+//! present sets. A cursor therefore records the [`Layout`] when it is made, and when it has read all logs to
+//! their ends without a loss. Under any other layout, it counts all its losses as if they were in one set.
 
 mod cursor;
+mod layout;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +23,7 @@ use dynamo_types::{Key, NodeId};
 
 use cursor::Track;
 pub use cursor::{Cursor, CursorKey};
+pub use layout::Layout;
 
 /// The members and the removed nodes, as the coordinator of a page knows them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -25,6 +31,7 @@ pub struct Roster {
     members: BTreeSet<NodeId>,
     removed: BTreeSet<NodeId>,
     idle: BTreeSet<NodeId>,
+    layout: Option<Layout>,
 }
 
 /// The keys of a page.
@@ -36,12 +43,14 @@ pub struct Merged {
     pub more: bool,
     /// The members that were silent, await a publication or count as lost, and the removed ones that count as lost.
     pub missing: u32,
+    /// The most of those nodes that may have logged the same change.
+    pub missing_per_set: usize,
 }
 
 /// The cursor has lost more logs than its replica sets tolerate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooManyLosses {
-    /// The logs that count as lost.
+    /// The most lost logs that may have had the same change.
     pub lost: usize,
     /// The most that may be lost.
     pub tolerated: u8,
@@ -66,6 +75,12 @@ impl Roster {
         Self { idle: idle.into_iter().collect(), ..self }
     }
 
+    /// Adds the replica sets, if no partition is moving. They become part of the [digest](Self::digest).
+    #[must_use]
+    pub fn with_layout(self, layout: Option<Layout>) -> Self {
+        Self { layout, ..self }
+    }
+
     /// The members whose logs a complete page needs.
     pub fn needed(&self) -> impl Iterator<Item = &NodeId> {
         self.members.difference(&self.idle)
@@ -85,6 +100,9 @@ impl Roster {
         for node in self.members.iter().chain(&self.removed).chain(&self.idle) {
             hasher.update(&node.0.to_be_bytes());
         }
+        if let Some(layout) = &self.layout {
+            hasher.update(&layout.id.to_be_bytes());
+        }
         u64::from_be_bytes(*hasher.finalize().as_bytes().first_chunk().expect("32 bytes"))
     }
 }
@@ -95,6 +113,12 @@ impl Cursor {
     pub fn is_known_to(&self, roster: &Roster) -> bool {
         let is_known = |node| roster.members.contains(node) || roster.removed.contains(node);
         self.tracks.keys().all(is_known) && usize::from(self.removed) <= roster.removed.len()
+    }
+
+    /// Whether this cursor may count its losses by the replica sets of this layout.
+    #[must_use]
+    pub fn has_layout(&self, layout: &Layout) -> bool {
+        self.layout == Some(layout.id)
     }
 
     /// Whether a page on which all members are verified would lead to a better cursor.
@@ -129,7 +153,7 @@ impl Cursor {
     }
 
     /// Whether a page may end with these answers although other members may still answer. At most F
-    /// logs may be missing, so that the page reads one of the last F + 1 entries of every change.
+    /// logs of a set may be missing, so that the page reads one of the last F + 1 entries of every change.
     /// A new cursor skips no member, because it would lose that member's log.
     #[must_use]
     pub fn may_skip_others(
@@ -142,7 +166,7 @@ impl Cursor {
         !self.is_new()
             && trial
                 .advance(roster, answers, tolerated_now, 0)
-                .is_ok_and(|page| page.missing <= u32::from(trial.tolerated))
+                .is_ok_and(|page| page.missing_per_set <= usize::from(trial.tolerated))
     }
 
     /// Moves the cursor past at most `limit` keys of the members' answers. `tolerated_now` is the F of
@@ -157,6 +181,12 @@ impl Cursor {
         tolerated_now: u8,
         limit: usize,
     ) -> Result<Merged, TooManyLosses> {
+        let layout = roster.layout.as_ref().filter(|it| self.is_new() || self.has_layout(it));
+        self.layout = layout.map(|it| it.id);
+        // The cursor does not remember which nodes were removed, so these count in every set.
+        let per_set = |nodes: &BTreeSet<NodeId>, departed: u8| {
+            layout.map_or(nodes.len(), |it| it.most_in_one_set(nodes)) + usize::from(departed)
+        };
         let (keys, taken) = merge(answers, limit);
         let mut has_new_loss = self.count_removed(roster);
         let mut more = false;
@@ -184,10 +214,11 @@ impl Cursor {
         if planted(PlantedBug::FeedToleratesMajority) {
             lost_max += 1;
         }
-        if self.lost_count() > lost_max {
+        let lost = self.tracks.iter().filter(|(_, track)| track.is_lost).map(|(node, _)| *node);
+        let lost = per_set(&lost.collect(), self.departed);
+        if lost > lost_max {
             let is_trimmed = answers.values().any(|answer| answer.is_trimmed);
-            let (lost, tolerated) = (self.lost_count(), self.tolerated);
-            return Err(TooManyLosses { lost, tolerated, is_trimmed });
+            return Err(TooManyLosses { lost, tolerated: self.tolerated, is_trimmed });
         }
         let has_told_all =
             |member: &NodeId| answers.get(member).is_some_and(|it| !it.awaits_publication);
@@ -203,12 +234,18 @@ impl Cursor {
             _ if is_verified => self.mended = Some(tolerated_now),
             Some(_) | None => {}
         }
+        // A lost log may have had changes of its former partitions, so a cursor with one adopts no layout.
+        if is_whole && !more && self.lost_count() == 0 {
+            self.layout = roster.layout.as_ref().map(|it| it.id);
+        }
         let is_missing = |member: &&NodeId| {
             !has_told_all(member) && !roster.idle.contains(member)
                 || self.tracks.get(member).is_some_and(|it| it.is_lost)
         };
-        let missing = roster.members.iter().filter(is_missing).count() + usize::from(self.departed);
-        Ok(Merged { keys, more, missing: u32::try_from(missing).unwrap_or(u32::MAX) })
+        let missing: BTreeSet<NodeId> = roster.members.iter().filter(is_missing).copied().collect();
+        let missing_per_set = per_set(&missing, self.departed);
+        let missing = u32::try_from(missing.len() + usize::from(self.departed)).unwrap_or(u32::MAX);
+        Ok(Merged { keys, more, missing, missing_per_set })
     }
 
     /// Drops the tracks of removed nodes. Returns whether one of them may have had unread entries.

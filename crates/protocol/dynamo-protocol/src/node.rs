@@ -541,7 +541,9 @@ impl Node {
         transfers: Transfers {
             transfers; base, membership, registers, placement, handoff, reports, anti_entropy
         }
-        feeds: Feeds { feeds; base, membership, registers, buckets, anti_entropy, transfers }
+        feeds: Feeds {
+            feeds; base, membership, registers, placement, buckets, anti_entropy, transfers
+        }
         upkeep: Upkeep { upkeep; base, membership, registers, reports, anti_entropy }
     }
 

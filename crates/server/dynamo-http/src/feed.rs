@@ -37,6 +37,9 @@ struct PageBody<'a> {
     more: bool,
     /// The members that did not answer, or whose log counts as lost.
     missing: u32,
+    /// Whether the page includes the logs of a majority of every key's replicas. If not, send the next
+    /// request to another node.
+    has_quorum: bool,
 }
 
 /// Follow changed keys
@@ -108,9 +111,10 @@ fn parse(uri: &Uri) -> Result<FeedRequest, Problem> {
     query.finish().map(|()| request)
 }
 
-fn page_body(FeedPage { keys, cursor, more, missing, .. }: &FeedPage) -> Bytes {
+fn page_body(FeedPage { keys, cursor, more, missing, has_quorum, .. }: &FeedPage) -> Bytes {
     let keys = keys.iter().map(KeyBody::of).collect();
-    let body = serde_json::to_vec(&PageBody { keys, cursor, more: *more, missing: *missing });
+    let (more, missing, has_quorum) = (*more, *missing, *has_quorum);
+    let body = serde_json::to_vec(&PageBody { keys, cursor, more, missing, has_quorum });
     // Give spare capacity back, because a response counts by its length.
     body.expect("strings can be written").into_boxed_slice().into()
 }

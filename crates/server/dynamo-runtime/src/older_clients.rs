@@ -4,7 +4,7 @@
 //! within a run, an older client gets the last possible name before the run as its cursor. When that
 //! cursor comes back, the next page begins after the run.
 
-use dynamo_messages::feed::FEEDS_FROM;
+use dynamo_messages::feed::{FEED_QUORUMS_FROM, FEEDS_FROM};
 use dynamo_messages::listing::LISTING_FROM;
 use dynamo_messages::{EXTRAS_FROM, LINEARIZABLE_FROM, Reply, ReplyExtras, Request, TYPES_FROM};
 use dynamo_types::limits::BUCKET_BYTES_MAX;
@@ -25,7 +25,10 @@ pub(crate) fn adapt_request(request: &mut Request, client: Format) {
 }
 
 /// The reply as a client of this format can read it.
-pub(crate) fn adapt_reply(reply: Reply, client: Format) -> Reply {
+pub(crate) fn adapt_reply(mut reply: Reply, client: Format) -> Reply {
+    if let Reply::Changes(page) = &mut reply {
+        page.has_quorum &= client >= FEED_QUORUMS_FROM;
+    }
     if client >= FEEDS_FROM {
         return reply;
     }
@@ -69,6 +72,7 @@ fn borders_of_run(is_typed: bool) -> [Bucket; 2] {
 
 #[cfg(test)]
 mod tests {
+    use dynamo_messages::feed::FeedPage;
     use dynamo_messages::{BucketSize, Options};
     use dynamo_types::{BucketPolicy, BucketSettings, Profile, Replication};
 
@@ -101,6 +105,15 @@ mod tests {
             }
             assert_eq!(listed, ["9z", "@-", "@9", "@A", "a"].map(bucket), "pages of {page}");
         }
+    }
+
+    #[test]
+    fn an_older_client_gets_a_feed_page_in_its_released_form() {
+        let (released, mut page) = (FeedPage::default(), FeedPage::default());
+        page.has_quorum = true;
+        let reply = Reply::Changes(page);
+        assert_eq!(adapt_reply(reply.clone(), Format(7)), reply);
+        assert_eq!(adapt_reply(reply, Format(6)), Reply::Changes(released));
     }
 
     #[test]

@@ -160,14 +160,18 @@ class Keyspace(ABC, Generic[E]):
         lane: Lane = "long poll" if wait else "ordinary"
         request = Request("read", "GET", f"/v1/changes/{self._segment}", query, "cursor", long_poll=wait, lane=lane)
         # A node behind a network partition sees few logs, so an incomplete last page is checked with the others.
-        incomplete = []
+        # If two nodes reach a majority of every replica set, the missing members are probably down.
+        incomplete: list[Changes] = []
+        with_quorum: list[Changes] = []
         for node in self._cluster.rotation():
             body = (yield from self._cluster.send(request, preferred=node)).json
             page = Changes([from_json(key) for key in body["keys"]], body["cursor"], body["more"], body["missing"])
             if wait or page.more or not page.missing:
                 return page
-            incomplete.append(page)
-        return min(incomplete, key=lambda page: page.missing)
+            (with_quorum if body.get("has_quorum") else incomplete).append(page)
+            if len(with_quorum) == 2:
+                break
+        return min(with_quorum or incomplete, key=lambda page: page.missing)
 
     def _list(self, query: Query, limit: int | None, field: str, decode: Callable[[Any], T | None]) -> Stream[T]:
         check("limit", limit, Real | None, "an int")

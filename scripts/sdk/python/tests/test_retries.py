@@ -155,6 +155,15 @@ class Retries(unittest.TestCase):
             list(bucket.changes("c", follow=False))
         self.assertCountEqual(asked, "ab")
 
+    def test_the_feed_prefers_pages_with_a_quorum_and_stops_after_two(self) -> None:
+        pages = [
+            {"keys": [], "cursor": cursor, "more": False, "missing": missing, "has_quorum": has_quorum}
+            for cursor, missing, has_quorum in [("x", 2, False), ("y", 4, True), ("z", 3, True)]
+        ]
+        transport = httpx.MockTransport(lambda _: httpx.Response(200, json=pages.pop(0)))
+        with Client(["a", "b", "c", "d"], transport=transport) as db:
+            self.assertEqual([page.cursor for page in db.bucket("b", TEXT).changes("c", follow=False)], ["z"])
+
 
 class Safeguards(unittest.TestCase):
     def test_a_merge_runs_once_and_must_return_a_value(self) -> None:

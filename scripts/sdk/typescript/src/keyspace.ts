@@ -175,8 +175,10 @@ export abstract class Keyspace<Found, E> {
 
   async #changes(query: Query, longPollMs: number, signal?: AbortSignal): Promise<Changes> {
     // A node behind a network partition sees few logs, so an incomplete last page is checked with
-    // the others.
+    // the others. If two nodes reach a majority of every replica set, the missing members are
+    // probably down.
     const incomplete: Changes[] = [];
+    const withQuorum: Changes[] = [];
     for (const preferred of [...this.cluster.nodes]) {
       const reply = await this.cluster.send({
         kind: "read",
@@ -189,12 +191,16 @@ export abstract class Keyspace<Found, E> {
         signal,
         preferred,
       });
-      const body = reply.json<Omit<Changes, "keys"> & { keys: JsonString[] }>();
+      const { has_quorum, ...body } = reply.json<
+        Omit<Changes, "keys"> & { keys: JsonString[]; has_quorum?: boolean }
+      >();
       const page = { ...body, keys: body.keys.map(fromJson) };
       if (longPollMs || page.more || !page.missing) return page;
-      incomplete.push(page);
+      (has_quorum ? withQuorum : incomplete).push(page);
+      if (withQuorum.length === 2) break;
     }
-    return incomplete.reduce((best, page) => (page.missing < best.missing ? page : best));
+    const pages = withQuorum.length ? withQuorum : incomplete;
+    return pages.reduce((best, page) => (page.missing < best.missing ? page : best));
   }
 
   /** Yields the nodes' pages, each with the key after which the range continues. */

@@ -132,6 +132,17 @@ test("the feed asks every node despite other requests", async () => {
   deepEqual(asked.sort(), ["a", "b"]);
 });
 
+test("the feed prefers pages with a quorum and stops after two", async () => {
+  const pages = [
+    { keys: [], cursor: "x", more: false, missing: 2, has_quorum: false },
+    { keys: [], cursor: "y", more: false, missing: 4, has_quorum: true },
+    { keys: [], cursor: "z", more: false, missing: 3, has_quorum: true },
+  ];
+  const fetch = async () => Response.json(pages.shift());
+  const bucket = new Client(["a", "b", "c", "d"], { fetch }).bucket("b", text);
+  equal((await all(bucket.changes("c", { follow: false })))[0]?.cursor, "z");
+});
+
 const headers = { "Dynamo-Context": "c", "Dynamo-Receipt": "r", ETag: '"1-a"' };
 /** Accepts every write, and finds no key. */
 const forgetful = new Client("a", {

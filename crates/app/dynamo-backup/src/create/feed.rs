@@ -21,7 +21,7 @@ pub(super) struct ChangedKeys {
     /// In the order of the ring.
     pub(super) keys: Vec<Key>,
     pub(super) cursor: String,
-    /// The members whose logs could not be read. It is at most N minus a majority.
+    /// The members whose logs could not be read. Every replica set has a majority without them.
     pub(super) missing: u32,
 }
 
@@ -46,7 +46,7 @@ pub(super) async fn check_cursor(
     // After a page that lacks too many logs, the client asks another node.
     for _ in 0..ENDS_MAX {
         let page = next_page(&mut changes, patience).await.map_err(reason_of)?;
-        checked = check_missing(page.missing, n);
+        checked = check_missing(&page, n);
         if checked.is_ok() {
             break;
         }
@@ -54,8 +54,10 @@ pub(super) async fn check_cursor(
     checked
 }
 
-fn check_missing(missing: u32, n: Replication) -> Result<(), String> {
-    if missing > u32::from(n.get() - n.majority()) {
+/// A client without the ring cannot judge the page of an older node, so this also compares with `n`.
+fn check_missing(page: &FeedPage, n: Replication) -> Result<(), String> {
+    let FeedPage { missing, has_quorum, .. } = *page;
+    if !has_quorum && missing > u32::from(n.get() - n.majority()) {
         return Err(format!("its feed lacks the logs of {missing} of the nodes"));
     }
     Ok(())
@@ -85,13 +87,12 @@ pub(super) async fn changed_keys(
             return Err(format!("{} or more of its keys have changed", keys.len()));
         }
         ends += u32::from(!page.more);
-        let FeedPage { cursor, more, missing, .. } = page;
-        if more || ends < ENDS_MAX {
+        if page.more || ends < ENDS_MAX {
             continue;
         }
-        check_missing(missing, n)?;
+        check_missing(&page, n)?;
         let keys = keys.into_iter().map(|(_, key)| key).collect();
-        return Ok(ChangedKeys { keys, cursor, missing });
+        return Ok(ChangedKeys { keys, cursor: page.cursor, missing: page.missing });
     }
     Err(format!("its feed has not ended after {PAGES_MAX} pages"))
 }

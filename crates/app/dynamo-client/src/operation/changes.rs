@@ -186,7 +186,7 @@ impl Changes {
     /// do better.
     fn moves_on_after(&mut self, node: NodeId, page: &FeedPage) -> bool {
         self.partitioned.retain(|other| *other != node);
-        if !self.client.lacks_too_many_logs(page.missing) {
+        if page.has_quorum {
             return false;
         }
         let connected = self.client.connected_nodes();
@@ -220,7 +220,11 @@ impl Changes {
             Request::Changes(request)
         };
         match self.client.call(call, request).await.map_err(ChangesError::from) {
-            Ok((node, Reply::Changes(page))) => Ok((node, page)),
+            Ok((node, Reply::Changes(mut page))) => {
+                // Nodes of older releases report only `missing`.
+                page.has_quorum |= !self.client.lacks_too_many_logs(page.missing);
+                Ok((node, page))
+            }
             Ok((_, Reply::ChangesRefused { reason, detail })) => Err(match reason {
                 FeedRefusal::InvalidCursor => ChangesError::InvalidCursor { detail },
                 FeedRefusal::Off => ChangesError::Off { detail },

@@ -117,6 +117,17 @@ async fn a_page_that_lacks_logs_is_returned_if_no_node_does_better() {
 }
 
 #[tokio::test]
+async fn a_page_with_a_quorum_keeps_its_node_however_many_logs_it_lacks() {
+    let mut page = FeedPage::default();
+    (page.missing, page.has_quorum) = (10, true);
+    let turns = vec![Behaviour::Answer(Reply::Changes(page.clone())), page_that_lacks(0)];
+    let (_cluster, client) = patient(turns).await;
+    let mut changes = client.changes(&object(0).0).after("a");
+    assert_eq!(changes.next_page().await.unwrap(), page);
+    assert!(changes.next_page().await.unwrap().has_quorum, "an older node's complete page");
+}
+
+#[tokio::test]
 async fn an_incomplete_page_does_not_hide_a_loss_that_the_next_node_reports() {
     let lost = Reply::ChangesRefused { reason: FeedRefusal::Lost, detail: String::new() };
     let (_cluster, client) = patient(vec![page_that_lacks(2), Behaviour::Answer(lost)]).await;

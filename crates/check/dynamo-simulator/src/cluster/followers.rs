@@ -86,7 +86,9 @@ struct Mirrored {
 impl Cluster {
     /// Turns on the feeds of these keys' buckets, and gives each a follower, in the seeds that have any.
     pub(super) fn begin_followers(&mut self, names: Vec<ObjectName>) {
-        if !self.options.has_followers() || self.options.programs != Programs::New {
+        let is_too_old =
+            matches!(self.options.programs, Programs::Old(it) | Programs::Mixed(it) if it.0 < 6);
+        if !self.options.has_followers() || is_too_old {
             return;
         }
         let mut buckets: BTreeMap<Bucket, Vec<Key>> = BTreeMap::new();
@@ -229,7 +231,10 @@ impl Cluster {
                 of.unread.remove(&name.key);
                 of.mirror.insert(name.key, mirrored);
             }
-            (Reply::Changes(FeedPage { keys, cursor, more, missing, .. }), None) => {
+            (Reply::Changes(FeedPage { keys, cursor, more, missing, has_quorum, .. }), None) => {
+                let is_by_set = *has_quorum && *missing > u32::from(n.get() - n.majority());
+                self.checked
+                    .add("pages that counted missing logs by replica set", is_by_set.into());
                 let of = &mut self.followers.all[follower];
                 let is_first = of.cursor.replace(cursor.clone()).is_none();
                 of.unread.extend(if is_first { &of.keys } else { keys }.iter().cloned());

@@ -28,7 +28,7 @@ structures! {
         cursor: Text<CURSOR_BYTES_MAX>,
         more: bool,
         missing: u32,
-    }
+    } [has_quorum]
     LogPosition { epoch: u64, number: u64 }
     LogQuestion {
         bucket: Bucket,
@@ -52,6 +52,14 @@ structures! {
         is_closed: bool,
         tolerated: u8,
     }
+}
+
+/// A page with [`FeedPage::has_quorum`], which only its kind shows.
+pub(super) struct WithQuorum;
+
+codec! {
+    WithQuorum for FeedPage { page: FeedPage, }
+    page => FeedPage { has_quorum: true, ..page }
 }
 
 /// The retention in milliseconds, or 0 without a feed.

@@ -28,6 +28,7 @@ use super::bounds::*;
 use super::codec::{Bounded, Codec, Field, First, List, Read, Text};
 use super::error::{DecodeError, FieldError};
 use super::extras::{encode_reply, encode_request};
+use super::feed::WithQuorum;
 use super::frame::{Head, Message};
 use super::range::CompactRangeScan;
 use super::tables::{codec, messages, read_fields, structures, tuples};
@@ -456,6 +457,7 @@ messages! {
         151 "not renewed" => NotRenewed { values: u32 },
         156 "condition failed" => ConditionFailed { current: Option<Dot> },
         154 "measurements" => Measurements(json: Text<OVERVIEW_BYTES_MAX>),
+        177 "changes with quorum" => Changes(page: WithQuorum) if page.has_quorum,
         158 "changes" => Changes(page: FeedPage),
         159 "changes refused" => ChangesRefused { reason: FeedRefusal, detail: Text<TEXT_BYTES_MAX> },
         170 "revoked" => Revoked {

@@ -67,12 +67,15 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     let mut page = FeedPage::default();
     page.keys = vec![name().key, Key::new("alice").unwrap()];
     (page.cursor, page.more, page.missing) = ("AQy".into(), true, 2);
+    let mut with_quorum = page.clone();
+    with_quorum.has_quorum = true;
     let refused = |reason| Reply::ChangesRefused { reason, detail: "why".into() };
     let buckets =
         vec![(Bucket::new("bills").unwrap(), settings(), 3), (name().bucket, settings(), 4)];
     let retentions = ReplyExtras::default().with_retentions([None, retention()]);
     vec![
         ("reply_changes", Reply::Changes(page)),
+        ("reply_changes_with_quorum", Reply::Changes(with_quorum)),
         ("reply_changes_invalid_cursor", refused(FeedRefusal::InvalidCursor)),
         ("reply_changes_off", refused(FeedRefusal::Off)),
         ("reply_changes_lost", refused(FeedRefusal::Lost)),

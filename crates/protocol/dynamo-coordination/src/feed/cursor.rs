@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! text = base64url, unpadded, of:
-//!   version 1, feed (8), tolerated (1), mended (1, or 255), removed (2), departed (1),
+//!   version 1, or version 2 and layout (8),
+//!   feed (8), tolerated (1), mended (1, or 255), removed (2), departed (1),
 //!   for each member: id (8), flags (1), and if it has a position: epoch (8), number (8),
 //!   tag (12): keyed BLAKE3 of the bucket's name and all bytes before the tag
 //! ```
@@ -21,6 +22,8 @@ use dynamo_types::{Bucket, NodeId};
 use super::Roster;
 
 const VERSION: u8 = 1;
+/// Only clusters of format 7 or later have layouts, so no older program meets this version.
+const VERSION_WITH_LAYOUT: u8 = 2;
 const TAG_BYTES: usize = 12;
 const NOT_MENDED: u8 = u8::MAX;
 const HAS_POSITION: u8 = 1;
@@ -31,6 +34,8 @@ const CLOSED: u8 = 4;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cursor {
     feed: u64,
+    /// The id of the layout whose replica sets have logged all changes that the cursor has yet to report.
+    pub(super) layout: Option<u64>,
     /// How many logs may be lost: the smallest F since the losses were last forgiven.
     pub(super) tolerated: u8,
     /// Set once a page has found all members verified: the smallest F since that page.
@@ -83,6 +88,7 @@ impl Cursor {
         let track = Track { start: LogStart::Now, is_lost: false, is_closed: false };
         Self {
             feed,
+            layout: None,
             tolerated: u8::MAX,
             mended: None,
             removed: u16::try_from(roster.removed.len()).unwrap_or(u16::MAX),
@@ -118,7 +124,10 @@ impl Cursor {
     /// The text for the follower. The cursor must have advanced at least once.
     #[must_use]
     pub fn seal(&self, key: &CursorKey, bucket: &Bucket) -> String {
-        let mut bytes = Vec::from([VERSION]);
+        let mut bytes = Vec::from([self.layout.map_or(VERSION, |_| VERSION_WITH_LAYOUT)]);
+        if let Some(layout) = self.layout {
+            bytes.put_u64(layout);
+        }
         bytes.put_u64(self.feed);
         bytes.put_slice(&[self.tolerated, self.mended.unwrap_or(NOT_MENDED)]);
         bytes.put_u16(self.removed);
@@ -146,10 +155,16 @@ impl Cursor {
         }
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (mut body, tag) = bytes.split_last_chunk::<TAG_BYTES>()?;
-        if key.tag(bucket, body) != *tag || body.try_get_u8().ok()? != VERSION {
+        if key.tag(bucket, body) != *tag {
             return None;
         }
+        let layout = match body.try_get_u8().ok()? {
+            VERSION => None,
+            VERSION_WITH_LAYOUT => Some(body.try_get_u64().ok()?),
+            _ => return None,
+        };
         let mut cursor = Self {
+            layout,
             feed: body.try_get_u64().ok()?,
             tolerated: body.try_get_u8().ok()?,
             mended: Some(body.try_get_u8().ok()?).filter(|mended| *mended != NOT_MENDED),

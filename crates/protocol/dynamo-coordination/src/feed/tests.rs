@@ -3,6 +3,7 @@
 use alloc::string::String;
 
 use dynamo_messages::feed::LogEntry;
+use dynamo_ring::ReplicaSet;
 use dynamo_types::{Bucket, WallTime};
 
 use super::*;
@@ -110,16 +111,22 @@ fn a_smaller_set_counts_until_the_losses_are_forgiven() {
 
 #[test]
 fn a_text_opens_only_whole_and_for_its_bucket_and_cluster() {
-    let all = roster(&[1, 2, 3], &[9]);
-    let mut cursor = Cursor::now(7, &all);
+    for all in [roster(&[1, 2, 3], &[9]), in_zones(0)] {
+        assert_opens_only_whole(&all);
+    }
+}
+
+fn assert_opens_only_whole(all: &Roster) {
+    let mut cursor = Cursor::now(7, all);
     missing_in(
         &mut cursor,
-        &all,
+        all,
         &answers(&[1, 2], |_, page| page.reached = LogPosition::new(5, 6)),
     );
     let [key, foreign] = [1, 2].map(|secret| CursorKey::derive(&[secret; 32]));
     let [carts, other] = ["carts", "cart"].map(|name| Bucket::new(name).unwrap());
     let text = cursor.seal(&key, &carts);
+    assert_eq!(text.starts_with("AQ"), all.layout.is_none(), "releases read only version 1");
     assert_eq!(Cursor::open(&text, &key, &carts), Some(cursor));
     assert_eq!(Cursor::open(&text, &foreign, &carts), None);
     assert_eq!(Cursor::open(&text, &key, &other), None);
@@ -128,5 +135,46 @@ fn a_text_opens_only_whole_and_for_its_bucket_and_cluster() {
         changed.replace_range(place..=place, if &text[place..=place] == "A" { "B" } else { "A" });
         assert_eq!(Cursor::open(&changed, &key, &carts), None);
         assert_eq!(Cursor::open(&text[..place], &key, &carts), None);
+    }
+}
+
+const FOUR: [u64; 4] = [1, 2, 3, 4];
+
+/// Nodes 3 and 4 are in one zone, so they share no replica set.
+fn in_zones(plan: u128) -> Roster {
+    let sets = [[1, 2, 3], [1, 2, 4]].map(|set| ReplicaSet::new(&set.map(NodeId)).unwrap());
+    roster(&FOUR, &[]).with_layout(Some(Layout::new(plan, sets)))
+}
+
+fn survives(cursor: &Cursor, roster: &Roster, lost: &[u64]) -> bool {
+    let answers = answers(&FOUR, |member, page| page.is_lost = lost.contains(&member));
+    missing_in(&mut cursor.clone(), roster, &answers).is_some()
+}
+
+#[test]
+fn losses_count_by_replica_set_only_under_the_cursors_layout() {
+    let mut cursor = Cursor::now(7, &in_zones(0));
+    let page = cursor.advance(&in_zones(0), &answers(&[1, 2], |_, _| {}), 1, 10).unwrap();
+    assert_eq!((page.missing, page.missing_per_set), (2, 1));
+    assert!(survives(&cursor, &in_zones(0), &[3, 4]));
+    assert!(!survives(&cursor, &in_zones(0), &[1]));
+    assert!(!survives(&cursor, &in_zones(1), &[]), "the partitions may have moved away and back");
+    assert!(!survives(&cursor, &roster(&FOUR, &[]), &[]), "partitions are moving");
+}
+
+#[test]
+fn a_cursor_adopts_a_layout_only_at_the_ends_of_all_logs_and_without_a_loss() {
+    let mut released = Cursor::now(7, &roster(&FOUR, &[]));
+    missing_in(&mut released, &roster(&FOUR, &[]), &answers(&FOUR, |_, _| {}));
+    for (page, adopts) in [
+        (answers(&FOUR, |_, _| {}), true),
+        (answers(&[1, 2, 3], |_, _| {}), false),
+        (answers(&FOUR, |member, page| page.more = member == 1), false),
+        (answers(&FOUR, |member, page| page.awaits_publication = member == 1), false),
+        (answers(&FOUR, |member, page| page.is_lost = member == 3), false),
+    ] {
+        let mut cursor = released.clone();
+        assert!(missing_in(&mut cursor, &in_zones(0), &page).is_some());
+        assert_eq!(survives(&cursor, &in_zones(0), &[3, 4]), adopts, "{page:?}");
     }
 }

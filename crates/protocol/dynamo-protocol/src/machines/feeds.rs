@@ -3,6 +3,7 @@
 //! | role | module |
 //! |---|---|
 //! | the coordinator asks all members for their logs, and gives a follower a page | `followers` |
+//! | it finds the replica sets by which cursors count their losses | `layout` |
 //! | it lets followers wait, and watches the ends of the logs for them | `waits` |
 //! | it reads new entries once for all waiting requests with a filter | `watchers` |
 //! | a member reads its own log | `readings` |
@@ -10,6 +11,7 @@
 //! The replica writes the logs.
 
 mod followers;
+mod layout;
 mod readings;
 mod waits;
 mod watchers;
@@ -18,7 +20,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_coordination::feed::{CursorKey, Roster};
+use dynamo_coordination::feed::{CursorKey, Layout, Roster};
 use dynamo_membership::MemberStatus;
 use dynamo_messages::OperationId;
 use dynamo_messages::feed::LogPage;
@@ -30,10 +32,12 @@ use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::Base;
 use crate::machines::buckets::BucketsState;
 use crate::machines::membership::MembershipState;
+use crate::machines::placement::PlacementState;
 use crate::machines::stragglers::Stragglers;
 use crate::machines::transfers::TransfersState;
 use crate::registers::Registers;
 use followers::Follower;
+pub(crate) use layout::settled_layout;
 use readings::{Reading, Scan};
 use watchers::SharedRead;
 
@@ -45,6 +49,8 @@ const IDLE_MEMBERS_FROM: Format = Format(6);
 #[derive(Debug)]
 pub(crate) struct FeedsState {
     key: CursorKey,
+    /// The last result of [`settled_layout`], with the fingerprint of its inputs.
+    layout: Option<(u128, Option<Layout>)>,
     /// By the operation of each one's last round. Bounded by `FOLLOWERS_MAX`.
     followers: BTreeMap<OperationId, Follower>,
     /// At most one for each member and change feed.
@@ -63,6 +69,7 @@ pub(crate) struct Feeds<'a> {
     pub(crate) base: &'a mut Base,
     pub(crate) membership: &'a MembershipState,
     pub(crate) registers: &'a Registers,
+    pub(crate) placement: &'a PlacementState,
     pub(crate) buckets: &'a BucketsState,
     pub(crate) anti_entropy: &'a AntiEntropyState,
     pub(crate) transfers: &'a TransfersState,
@@ -72,6 +79,7 @@ impl FeedsState {
     pub(crate) fn new(config: &NodeConfig) -> Self {
         Self {
             key: CursorKey::derive(&config.cluster_secret),
+            layout: None,
             followers: BTreeMap::new(),
             shared_reads: BTreeMap::new(),
             has_news: false,

@@ -328,6 +328,13 @@ impl Node {
         self.base.replica.logs.unread(bucket, feed, start)
     }
 
+    /// For a checker: the replica sets by which cursors may count their lost logs. `None` while partitions move.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn feed_layout(&self) -> Option<dynamo_coordination::feed::Layout> {
+        crate::machines::feeds::settled_layout(&self.placement, &self.registers)
+    }
+
     /// Whether a scan may yield the processors to requests. The scrub may not: after a start, reads wait for it.
     #[must_use]
     pub fn scan_may_yield(&self, scan: crate::ScanId) -> bool {

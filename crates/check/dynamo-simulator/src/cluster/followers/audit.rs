@@ -249,7 +249,8 @@ impl Cluster {
             (self.cursor_of(follower)?, &self.followers.all[follower].bucket);
         let members = self.running(host).members().iter();
         let roster =
-            Roster::new(members.map(|(node, it)| (node, it.status == MemberStatus::Removed)));
+            Roster::new(members.map(|(node, it)| (node, it.status == MemberStatus::Removed)))
+                .with_layout(self.running(host).feed_layout());
         let (mut answers, mut witnesses) = (BTreeMap::new(), Vec::new());
         for &member in roster.members() {
             let state = &self.hosts[self.index_of(member)?.index()];

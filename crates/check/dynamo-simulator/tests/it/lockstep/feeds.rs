@@ -8,9 +8,10 @@ use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
 use dynamo_messages::{Failure, PeerMessage, Reply, Request, RequestExtras};
 use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_simulator::disk::Crash;
+use dynamo_simulator::options::Programs;
 use dynamo_simulator::reverts;
 use dynamo_simulator::script::{self, Script, Traffic};
-use dynamo_types::{Bucket, Key, PartitionCount, Profile, Retention};
+use dynamo_types::{Bucket, Format, Key, PartitionCount, Profile, Retention};
 
 use super::listings::{
     LATENCY_MAX, reply_within, silence, with_each_silent_node, with_remote_node,
@@ -669,4 +670,83 @@ fn writes_wake_only_the_watchers_that_match_them() {
     let Some(Reply::Changes(page)) = script.answer(of_keys[0]) else { panic!("no page") };
     follower.0.cursor = Some(page.cursor.clone());
     assert_eq!(follower.read(&mut script, node(1)), (named([]), 0));
+}
+
+/// The members of the last zone of [`in_three_zones`].
+fn zone() -> [HostIndex; 2] {
+    [node(3), node(6)]
+}
+
+/// Six members in three zones, and a spare node.
+fn in_three_zones(programs: Programs) -> Script {
+    let mut script = Script::lockstep_with(7, 3, |options| {
+        (options.founders, options.zones) = (6, Some(3));
+        (options.programs, options.timing.return_window) = (programs, SECOND);
+    });
+    script.wait(3 * SECOND);
+    script
+}
+
+fn isolate_zone(script: &mut Script, cut: bool) {
+    zone().into_iter().for_each(|host| script.isolate(host, cut));
+}
+
+#[test]
+fn a_zone_that_is_down_prevents_no_new_cursor_and_ends_no_wait() {
+    let mut script = in_three_zones(Programs::New);
+    isolate_zone(&mut script, true);
+    keep_changes_of(&mut script, bucket(), Some(DAY));
+    let mut follower = Follower(FeedRequest::new(bucket(), None));
+    let page = follower.page(&mut script, node(1)).unwrap();
+    assert_eq!((page.missing, page.has_quorum), (2, true));
+    let mut request = follower.0.clone();
+    request.wait_ms = 30_000;
+    let asked = script.ask(node(1), Request::Changes(request));
+    script.wait(3 * SECOND);
+    assert_eq!(script.answer(asked), None);
+
+    // Some of these writes are acknowledged with a hint.
+    put_all(&mut script, &[node(1)], &keys("k", 20));
+    assert_eq!(follower.read(&mut script, node(2)).0.len(), 20);
+    script.isolate(node(2), true);
+    assert!(!follower.page(&mut script, node(1)).unwrap().has_quorum);
+    script.isolate(node(2), false);
+    isolate_zone(&mut script, false);
+    script.wait(3 * SECOND);
+    assert_eq!(follower.read(&mut script, node(3)).1, 2);
+    follower.forgive(&mut script, node(1));
+}
+
+#[test]
+fn a_cursor_survives_new_disks_in_one_zone_but_not_in_two() {
+    let mut script = in_three_zones(Programs::New);
+    let mut follower = Follower::new(&mut script);
+    put_all(&mut script, &[node(1)], &keys("k", 20));
+    zone().into_iter().for_each(|host| wipe(&mut script, host));
+    let (keys, missing) = follower.clone().read(&mut script, node(3));
+    assert_eq!((keys.len(), missing), (20, 2));
+    wipe(&mut script, node(2));
+    assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
+}
+
+/// The cursor that is asleep cannot know which nodes have logged the changes since its last page.
+#[test]
+fn after_a_join_or_an_upgrade_only_a_cursor_that_has_caught_up_survives_a_zone() {
+    for programs in [Programs::New, Programs::Old(Format(6))] {
+        let mut script = in_three_zones(programs);
+        let mut asleep = Follower::new(&mut script);
+        if programs == Programs::New {
+            committed(&script.change(node(1), &[script::join(node(7))]));
+        } else {
+            assert!(asleep.0.cursor.as_ref().unwrap().starts_with("AQ"), "the released version");
+            script.upgrade();
+        }
+        script.await_rest(AT_REST);
+        let mut awake = asleep.clone();
+        assert_eq!(awake.read(&mut script, node(1)), (named([]), 0));
+        script.write(node(1), "k", "value", &[]);
+        zone().into_iter().for_each(|host| wipe(&mut script, host));
+        assert_eq!(awake.read(&mut script, node(1)), (named(["k"]), 2));
+        assert_eq!(asleep.refusal(&mut script), FeedRefusal::Lost);
+    }
 }

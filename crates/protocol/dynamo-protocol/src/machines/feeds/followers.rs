@@ -47,8 +47,8 @@ pub(super) struct Follower {
     /// Whether the request's cursor has named later settings or members than this node knows. The round then
     /// only asks whether any member knows them.
     is_ahead: bool,
-    /// `more` and `missing` of the last round, which has found no key.
-    last: Option<(bool, u32)>,
+    /// The result of the last round, which has found no key.
+    last: Option<Merged>,
     pub(super) arrived: Instant,
     pub(super) waits_until: Instant,
     /// How long a round may wait for its turn, and again for its answers.
@@ -251,7 +251,9 @@ impl Feeds<'_> {
     /// Returns the places that the round takes: none if the request is refused instead.
     fn begin_round(&mut self, id: OperationId) -> u64 {
         let Some(mut follower) = self.state.followers.remove(&id) else { return 0 };
-        let roster = self.roster();
+        // Members answer only if they know the same layout, so a coordinator that has missed a transfer
+        // cannot clear losses that it has counted by outdated replica sets.
+        let roster = self.roster().with_layout(self.layout_for_cursors());
         let cursor = &mut follower.cursor;
         follower.is_ahead |=
             cursor.take_if(|it| self.is_ahead(it, &follower.request.bucket, &roster)).is_some();
@@ -371,31 +373,31 @@ impl Feeds<'_> {
         if !merged.keys.is_empty() || is_time_over || self.must_end_waits() {
             return self.reply_page(&follower, merged);
         }
-        follower.last = Some((merged.more, merged.missing));
         follower.stage = if merged.more || may_forgive {
             Stage::Due
         } else {
             Stage::Waiting(round.roster.digest())
         };
+        follower.last = Some(merged);
         self.state.followers.insert(id, follower);
     }
 
     /// Answers a follower without a further round.
     pub(super) fn end_early(&mut self, id: OperationId) {
-        let Some(follower) = self.state.followers.remove(&id) else { return };
-        match follower.last {
-            Some((more, missing)) => {
-                self.reply_page(&follower, Merged { keys: Vec::new(), more, missing })
-            }
+        let Some(mut follower) = self.state.followers.remove(&id) else { return };
+        match follower.last.take() {
+            Some(merged) => self.reply_page(&follower, merged),
             None => self.reply(follower.client, Reply::Failed(OVERLOADED)),
         }
     }
 
-    fn reply_page(&mut self, follower: &Follower, Merged { keys, more, missing }: Merged) {
+    fn reply_page(&mut self, follower: &Follower, merged: Merged) {
+        let Merged { keys, more, missing, missing_per_set } = merged;
         let cursor = follower.cursor.as_ref().expect("a round has made the cursor");
         let mut page = FeedPage::default();
         page.cursor = cursor.seal(&self.state.key, &follower.request.bucket);
         (page.keys, page.more, page.missing) = (keys, more, missing);
+        page.has_quorum = missing_per_set <= self.registers.least_spare_replicas().into();
         self.base.counters.feed_pages += 1;
         self.reply(follower.client, Reply::Changes(page));
     }

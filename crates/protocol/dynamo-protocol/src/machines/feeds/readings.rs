@@ -83,7 +83,9 @@ impl Feeds<'_> {
         if self.state.held.is_empty() {
             return;
         }
-        let (members, copies) = (self.roster().digest(), &self.base.replica.copies);
+        let roster = self.roster();
+        let digests = [roster.digest(), roster.with_layout(self.layout()).digest()];
+        let copies = &self.base.replica.copies;
         let is_unchecked =
             |id: &PartitionId| copies.is_complete(*id) && copies.lacks_rollback_check(*id);
         let may_be_set_back =
@@ -93,11 +95,11 @@ impl Feeds<'_> {
                 self.base.now.monotonic >= reading.holds_until,
                 self.has_publications(&mut reading),
             );
-            // Do not reply from a disk that may have been rolled back, or while the members or the
-            // feed id differ from the coordinator's, since one of the two nodes is then out of
-            // date. The request waits for up to `hop_timeout` for that to change.
+            // Do not reply from a disk that may have been rolled back, or while the members, the feed
+            // id or a layout in the question differ from this node's, since one of the two nodes is then
+            // out of date. The request waits for up to `hop_timeout` for that to change.
             let is_fit = !may_be_set_back
-                && reading.question.members == members
+                && digests.contains(&reading.question.members)
                 && (has_publications || is_late);
             if is_fit && reading.question.start == LogStart::Unknown {
                 self.base.replica.logs.note_skip(&reading.question.bucket, self.base.now.monotonic);

@@ -1,8 +1,10 @@
 //! Followers that wait for a change. At each tick the coordinator asks all members where their logs end, once
 //! for all buckets and followers. The members answer from memory.
 
+use alloc::collections::BTreeSet;
 use core::time::Duration;
 
+use dynamo_coordination::feed::Layout;
 use dynamo_messages::PeerMessage;
 use dynamo_messages::feed::LogPosition;
 use dynamo_types::{Bucket, NodeId};
@@ -33,16 +35,11 @@ impl Feeds<'_> {
         if waiting.is_empty() || self.must_end_waits() {
             return waiting.into_iter().for_each(|id| self.end_early(id));
         }
-        let (roster, now) = (self.roster(), self.base.now.monotonic);
-        let unreachable = roster.needed().filter(|node| !self.base.is_reachable(**node)).count();
-        if unreachable > self.registers.least_spare_replicas().into() {
-            for id in &waiting {
-                let follower = self.state.followers.get_mut(id).expect("it was just found");
-                follower.waits_until =
-                    follower.waits_until.min(now.max(follower.arrived + PARTITIONED_WAIT_MAX));
-            }
-        }
-        let (members, table) = (roster.digest(), self.buckets.table());
+        let (roster, layout) = (self.roster(), self.layout_for_cursors());
+        let unreachable = roster.needed().copied().filter(|node| !self.base.is_reachable(*node));
+        self.shorten_partitioned_waits(&unreachable.collect(), layout.as_ref());
+        let (members, table) = (roster.with_layout(layout).digest(), self.buckets.table());
+        let now = self.base.now.monotonic;
         let is_watched = self.state.wake(|follower| {
             let feed = follower.cursor.as_ref().map(|cursor| cursor.feed());
             now >= follower.waits_until
@@ -55,6 +52,22 @@ impl Feeds<'_> {
             }
             let (ends, is_closed) = (self.base.replica.logs.ends(), self.transfers.is_retiring());
             self.log_ends_received(self.base.here, &ends, is_closed);
+        }
+    }
+
+    /// Shortens the waits whose pages would lack a majority of some replica set.
+    fn shorten_partitioned_waits(&mut self, unreachable: &BTreeSet<NodeId>, layout: Option<&Layout>) {
+        let (now, spare) = (self.base.now.monotonic, self.registers.least_spare_replicas().into());
+        if unreachable.len() <= spare {
+            return;
+        }
+        let intact = layout.filter(|layout| layout.most_in_one_set(unreachable) <= spare);
+        for follower in self.state.followers.values_mut() {
+            let has_quorum = follower.cursor.as_ref().zip(intact).is_some_and(|(cursor, layout)| cursor.has_layout(layout));
+            if matches!(follower.stage, Stage::Waiting(_)) && !has_quorum {
+                follower.waits_until =
+                    follower.waits_until.min(now.max(follower.arrived + PARTITIONED_WAIT_MAX));
+            }
         }
     }
 
