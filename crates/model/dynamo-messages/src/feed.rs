@@ -14,6 +14,8 @@ use crate::client::Options;
 pub const FEEDS_FROM: Format = Format(5);
 /// The format that introduced [`FeedPage::has_quorum`], and cursors that count lost logs by replica set.
 pub const FEED_QUORUMS_FROM: Format = Format(7);
+/// The format that introduced [`PeerMessage::WatchLogs`](crate::PeerMessage::WatchLogs).
+pub const LOG_WATCHES_FROM: Format = Format(7);
 /// The longest wait for a change. Proxies commonly end a silent request after a minute.
 pub const FEED_WAIT_MS_MAX: u32 = 50_000;
 /// The longest cursor: 34 characters for each of 2,048 members, and some to spare.

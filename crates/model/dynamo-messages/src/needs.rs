@@ -10,7 +10,7 @@ use crate::client::{
     SCRIPTS_FROM, TYPES_FROM,
 };
 use crate::comparison::COMPARISONS_FROM;
-use crate::feed::FEEDS_FROM;
+use crate::feed::{FEEDS_FROM, LOG_WATCHES_FROM};
 use crate::health::HEALTH_FROM;
 use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
 use crate::listing::{BucketScanReply, LISTED_VALUES_FROM, LISTING_FROM, ROW_SIZES_FROM};
@@ -120,6 +120,7 @@ impl PeerMessage {
             | Self::LogRead { .. }
             | Self::AskLogEnds
             | Self::LogEnds { .. } => Needs::Cluster(FEEDS_FROM),
+            Self::WatchLogs { .. } => Needs::Link(LOG_WATCHES_FROM),
             Self::CancelAttempt(_)
             | Self::AttemptCancelled { .. }
             | Self::AskOutlived { .. }

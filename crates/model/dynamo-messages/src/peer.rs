@@ -530,7 +530,7 @@ pub enum PeerMessage {
     },
     /// Asks where the receiver's logs end, on behalf of all followers that wait at the sender.
     AskLogEnds,
-    /// Answers [`AskLogEnds`](Self::AskLogEnds).
+    /// Answers [`AskLogEnds`](Self::AskLogEnds) or [`WatchLogs`](Self::WatchLogs).
     LogEnds {
         /// The end of each log that the sender can read.
         ends: Vec<(Bucket, LogPosition)>,
@@ -572,6 +572,12 @@ pub enum PeerMessage {
     /// Like [`ScanBucket`](Self::ScanBucket), but the answer keeps the values of the rows below
     /// [`LISTED_ROW_BYTES_MAX`](crate::listing::LISTED_ROW_BYTES_MAX).
     ScanBucketWithValues(BucketScan),
+    /// Subscribes to the ends of the receiver's logs for a few seconds. The receiver sends
+    /// [`LogEnds`](Self::LogEnds) immediately, and again after each change.
+    WatchLogs {
+        /// Replaces the buckets of the sender's earlier subscription.
+        buckets: Vec<Bucket>,
+    },
 }
 
 /// Asks a replica whether it has garbage-collected versions that a get found on another replica

@@ -230,6 +230,7 @@ messages! {
         220 "ask backlogs" => AskBacklogs { asked_at: Instant },
         221 "backlogs" => Backlogs { asked_at: Instant, ages_ms: List<(NodeId, u32), MEMBERS_MAX> },
         222 "pause repairs" => PauseRepairs { milliseconds: u32 },
+        223 "watch logs" => WatchLogs { buckets: List<Bucket, LOGS_MAX> },
     } else |head| {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),

@@ -46,6 +46,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
         ("log_read_silent", PeerMessage::LogRead { operation, page: None }),
         ("ask_log_ends", PeerMessage::AskLogEnds),
         ("log_ends", PeerMessage::LogEnds { ends, is_closed: true }),
+        ("watch_logs", PeerMessage::WatchLogs { buckets: vec![name().bucket] }),
     ]
 }
 

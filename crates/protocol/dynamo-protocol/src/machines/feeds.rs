@@ -5,6 +5,7 @@
 //! | the coordinator asks all members for their logs, and gives a follower a page | `followers` |
 //! | it finds the replica sets by which cursors count their losses | `layout` |
 //! | it lets followers wait, and watches the ends of the logs for them | `waits` |
+//! | members report those ends to it | `subscriptions` |
 //! | it reads new entries once for all waiting requests with a filter | `watchers` |
 //! | a member reads its own log | `readings` |
 //!
@@ -13,6 +14,7 @@
 mod followers;
 mod layout;
 mod readings;
+mod subscriptions;
 mod waits;
 mod watchers;
 
@@ -39,9 +41,10 @@ use crate::registers::Registers;
 use followers::Follower;
 pub(crate) use layout::settled_layout;
 use readings::{Reading, Scan};
+use subscriptions::Subscriptions;
 use watchers::SharedRead;
 
-/// While anything waits, the node looks at its deadlines and at the ends of the logs this often.
+/// While anything waits or subscribes, the node looks at its deadlines and at the ends of the logs this often.
 const TICK: Duration = Duration::from_millis(50);
 /// From this format, the roster and its digest specify which members are idle.
 const IDLE_MEMBERS_FROM: Format = Format(6);
@@ -55,6 +58,7 @@ pub(crate) struct FeedsState {
     followers: BTreeMap<OperationId, Follower>,
     /// At most one for each member and change feed.
     shared_reads: BTreeMap<OperationId, SharedRead>,
+    subscriptions: Subscriptions,
     /// Whether some follower may be able to go on.
     has_news: bool,
     is_stopping: bool,
@@ -82,6 +86,7 @@ impl FeedsState {
             layout: None,
             followers: BTreeMap::new(),
             shared_reads: BTreeMap::new(),
+            subscriptions: Subscriptions::default(),
             has_news: false,
             is_stopping: false,
             held: Vec::new(),
@@ -94,6 +99,10 @@ impl FeedsState {
         !self.followers.is_empty()
     }
 
+    fn needs_ticks(&self) -> bool {
+        self.has_followers() || !self.held.is_empty() || self.subscriptions.has_subscribers()
+    }
+
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         self.tick_at
     }
@@ -102,7 +111,7 @@ impl FeedsState {
 impl Feeds<'_> {
     /// Takes all steps that are possible. Call it at the end of each turn.
     pub(crate) fn advance(&mut self) {
-        if self.state.followers.is_empty() && self.state.held.is_empty() {
+        if !self.state.needs_ticks() {
             return;
         }
         self.review_held();
@@ -110,7 +119,7 @@ impl Feeds<'_> {
             self.advance_followers();
             self.review_held();
         }
-        if self.state.has_followers() || !self.state.held.is_empty() {
+        if self.state.needs_ticks() {
             self.state.tick_at.get_or_insert(self.base.now.monotonic + TICK);
         }
     }
@@ -118,6 +127,7 @@ impl Feeds<'_> {
     pub(crate) fn feeds_timeout(&mut self) {
         let now = self.base.now.monotonic;
         if self.state.tick_at.take_if(|at| *at <= now).is_some() {
+            self.review_subscribers();
             self.review_waits();
             self.state.has_news = true;
         }

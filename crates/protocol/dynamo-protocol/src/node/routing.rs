@@ -567,6 +567,7 @@ impl Node {
                 self.feeds().log_read(from, operation, page)
             }
             PeerMessage::AskLogEnds => self.feeds().log_ends_asked(from),
+            PeerMessage::WatchLogs { buckets } => self.feeds().subscribed(from, buckets),
             PeerMessage::LogEnds { ends, is_closed } => {
                 self.feeds().log_ends_received(from, &ends, is_closed)
             }

@@ -10,7 +10,7 @@ use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_simulator::disk::Crash;
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::reverts;
-use dynamo_simulator::script::{self, Script, Traffic};
+use dynamo_simulator::script::{self, Asked, Script, Traffic};
 use dynamo_types::{Bucket, Format, Key, PartitionCount, Profile, Retention};
 
 use super::listings::{
@@ -749,4 +749,85 @@ fn after_a_join_or_an_upgrade_only_a_cursor_that_has_caught_up_survives_a_zone()
         assert_eq!(awake.read(&mut script, node(1)), (named(["k"]), 2));
         assert_eq!(asleep.refusal(&mut script), FeedRefusal::Lost);
     }
+}
+
+/// Begins a long poll at node 1, which is no replica of the returned key.
+fn wait_for_remote_key(programs: Programs) -> (Script, Asked, String) {
+    let mut script = Script::lockstep_with(4, 3, |options| options.programs = programs);
+    script.wait(3 * SECOND);
+    let is_remote = |key: &String| !script.replicas_of(key).0.contains(&node(1));
+    let key = keys("k", 50).into_iter().find(is_remote).unwrap();
+    let Follower(mut request) = Follower::new(&mut script);
+    request.wait_ms = 50_000;
+    let asked = script.ask(node(1), Request::Changes(request));
+    script.wait(milliseconds(500));
+    (script, asked, key)
+}
+
+fn has_keys(script: &Script, asked: Asked) -> bool {
+    matches!(script.answer(asked), Some(Reply::Changes(page)) if !page.keys.is_empty())
+}
+
+#[test]
+fn an_idle_wait_costs_one_message_a_second_and_member_from_format_7() {
+    for (programs, per_second) in [(Programs::New, 1), (Programs::Old(Format(6)), 40)] {
+        let (mut script, asked, key) = wait_for_remote_key(programs);
+        let busy = Bucket::new("busy").unwrap();
+        keep_changes_of(&mut script, busy.clone(), Some(DAY));
+        script.seen().sent.clear();
+        for key in keys("other", 10) {
+            let mut put = script.mutation(&key, Some("value"), &[]);
+            put.name.bucket = busy.clone();
+            assert!(is_stored(&script.request(node(2), Request::Mutate(put))));
+            script.wait(SECOND);
+        }
+        let is_of_feed = |message: &PeerMessage| {
+            use PeerMessage::{AskLog, AskLogEnds, LogEnds, WatchLogs};
+            matches!(message, AskLog { .. } | AskLogEnds | LogEnds { .. } | WatchLogs { .. })
+        };
+        let sent = script.seen().sent.iter().filter(|(.., message)| is_of_feed(message));
+        assert_eq!(sent.count(), 10 * 3 * per_second);
+
+        script.write(node(2), &key, "value", &[]);
+        script.wait(milliseconds(50));
+        assert!(has_keys(&script, asked));
+        script.wait(6 * SECOND);
+        script.seen().sent.clear();
+        script.write(node(2), "later", "value", &[]);
+        script.wait(SECOND);
+        assert!(!script.seen().sent.iter().any(|(.., message)| is_of_feed(message)));
+    }
+}
+
+#[test]
+fn a_wait_outlasts_lost_reports_and_restarts() {
+    let (mut script, asked, key) = wait_for_remote_key(Programs::New);
+    script.faults().silent_links = [2, 3, 4].map(|from| (node(from), node(1))).into();
+    script.write(node(2), &key, "value", &[]);
+    script.wait(milliseconds(100));
+    script.faults().silent_links.clear();
+    assert_eq!(script.answer(asked), None);
+    script.wait(2 * SECOND);
+    assert!(has_keys(&script, asked));
+
+    let (mut script, asked, key) = wait_for_remote_key(Programs::New);
+    [2, 3, 4].into_iter().for_each(|host| script.restart(node(host)));
+    script.write(node(2), &key, "value", &[]);
+    script.wait(milliseconds(100));
+    assert!(has_keys(&script, asked));
+}
+
+/// Two members answer the round before the write, and report the write while the third holds the round up.
+#[test]
+fn a_report_during_a_round_is_not_forgotten() {
+    let (mut script, _, key) = wait_for_remote_key(Programs::New);
+    let Follower(mut request) = Follower::new(&mut script);
+    request.wait_ms = 50_000;
+    script.faults().silent_links.extend([1, 2, 3].map(|to| (node(4), node(to))));
+    let asked = script.ask(node(1), Request::Changes(request));
+    script.write(node(2), &key, "value", &[]);
+    script.wait(milliseconds(100));
+    script.isolate(node(4), true);
+    script.wait(milliseconds(100));
+    assert!(has_keys(&script, asked));
 }

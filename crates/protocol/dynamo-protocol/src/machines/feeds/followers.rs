@@ -11,7 +11,8 @@ use core::time::Duration;
 use dynamo_coordination::feed::{Cursor, Merged, Roster, TooManyLosses};
 use dynamo_membership::BucketRow;
 use dynamo_messages::feed::{
-    FEED_WAIT_MS_MAX, FEEDS_FROM, FeedPage, FeedRefusal, FeedRequest, LogPage, LogQuestion,
+    FEED_WAIT_MS_MAX, FEEDS_FROM, FeedPage, FeedRefusal, FeedRequest, LogPage, LogPosition,
+    LogQuestion,
 };
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_types::limits::LIST_LIMIT_MAX;
@@ -74,6 +75,18 @@ pub(super) struct Round {
     answers: BTreeMap<NodeId, LogPage>,
     /// How long the latest of the answers took.
     answers_took: Duration,
+    /// The ends of the logs that members have reported during the round, and whether they were closed.
+    pub(super) reported: BTreeMap<NodeId, (LogPosition, bool)>,
+}
+
+impl Round {
+    /// The members that may have reported entries which this round has not read.
+    fn unread_members(&self, cursor: &Cursor) -> impl Iterator<Item = NodeId> {
+        self.roster.members().iter().copied().filter(|node| {
+            let is_behind = |&(end, is_closed): &_| cursor.is_behind(*node, end, is_closed);
+            !self.answers.contains_key(node) || self.reported.get(node).is_some_and(is_behind)
+        })
+    }
 }
 
 impl Follower {
@@ -108,6 +121,7 @@ impl FeedsState {
 
     pub(crate) fn peer_lost(&mut self, now: Instant, node: NodeId) {
         self.shared_reads.retain(|_, read| read.member != node);
+        self.subscriptions.peer_lost(node);
         for id in Vec::from_iter(self.followers.keys().copied()) {
             self.note_answer(now, node, id, None);
         }
@@ -293,6 +307,7 @@ impl Feeds<'_> {
             awaited,
             answers: BTreeMap::new(),
             answers_took: Duration::ZERO,
+            reported: BTreeMap::new(),
         });
         self.state.followers.insert(operation, follower);
         for (node, start) in starts {
@@ -373,6 +388,7 @@ impl Feeds<'_> {
         if !merged.keys.is_empty() || is_time_over || self.must_end_waits() {
             return self.reply_page(&follower, merged);
         }
+        round.unread_members(cursor).for_each(|node| self.state.subscriptions.renew_early(node));
         follower.stage = if merged.more || may_forgive {
             Stage::Due
         } else {

@@ -59,7 +59,8 @@ impl Feeds<'_> {
         let reads = &mut self.state.shared_reads;
         reads.retain(|_, read| now < read.deadline);
         if reads.values().any(|read| read.member == member && read.bucket == *bucket) {
-            return;
+            // That read may stop short of `end`.
+            return self.state.subscriptions.renew_early(member);
         }
         let deadline = now + self.base.config.timing.request_timeout;
         let (request, start) =
@@ -79,7 +80,8 @@ impl Feeds<'_> {
 
     /// Without a page, the member's next report of its log's end starts another read.
     pub(super) fn shared_read_ended(&mut self, id: OperationId, page: Option<LogPage>) {
-        let Some((read, page)) = self.state.shared_reads.remove(&id).zip(page) else { return };
+        let Some(read) = self.state.shared_reads.remove(&id) else { return };
+        let Some(page) = page else { return self.state.subscriptions.renew_early(read.member) };
         let SharedRead { member, bucket, prefix, start, end, .. } = read;
         // Only a full round can account for a lost log or a new epoch.
         let needs_round = page.is_lost || page.reached.epoch != start.epoch;

@@ -136,6 +136,7 @@ impl Claim {
             | PeerMessage::ScanRangeCompact(_)
             | PeerMessage::AskLog { .. }
             | PeerMessage::AskLogEnds
+            | PeerMessage::WatchLogs { .. }
             | PeerMessage::AskCensus { .. } => Self::Data,
             // A starting node refuses these at once, so that the sender can try another coordinator.
             _ if message.forwarded().is_some() => Self::Data,
