@@ -10,7 +10,7 @@ use dynamo_service::metrics::DiskReport;
 use dynamo_types::Instant;
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 
-/// How often the delay is reviewed and told while writes are queued. A shorter delay counts as none:
+/// How often the delay is reviewed while writes are queued. A shorter delay counts as none:
 /// a healthy disk has such pauses.
 const REVIEW: Duration = Duration::from_millis(100);
 
@@ -106,7 +106,7 @@ impl DiskWatch {
         self.review_at
     }
 
-    /// The delay to tell the members, if it is time: at every review while there is one, and zero
+    /// The delay, if it is time to report it: at every review while there is one, and zero
     /// once at its end.
     pub(crate) fn review(
         &mut self,

@@ -6,6 +6,7 @@
 //! One figure cannot wait for a question: a member whose disk falls behind tells its delay unasked.
 
 mod access;
+mod delay_notices;
 mod disk_state;
 mod finding_log;
 mod process;
@@ -43,6 +44,7 @@ use crate::native::{self, Call, NativeServer};
 use crate::peers::Peers;
 use crate::waiters::Waiter;
 pub use access::SharedAccess;
+use delay_notices::DelayNotices;
 use disk_state::{DiskState, DiskStateReader};
 use finding_log::FindingLog;
 use process::ProcessMeter;
@@ -102,6 +104,7 @@ pub(crate) struct Survey {
     own: NodeId,
     engine: Arc<dyn StorageEngine>,
     disk: DiskStateReader,
+    delay_notices: DelayNotices,
     tools: Tools,
     hint_bytes_max: u64,
     pub(crate) expiries: SharedExpiries,
@@ -133,6 +136,7 @@ impl Survey {
         Self {
             own,
             disk: DiskStateReader::new(engine.as_ref()),
+            delay_notices: DelayNotices::default(),
             engine,
             tools: Tools::of(&settings.genesis),
             hint_bytes_max: settings.hint_bytes_max,
@@ -179,6 +183,13 @@ impl Survey {
     /// Answers a client with the reports of all members on a topic.
     pub(crate) fn reports(&mut self, shell: &mut Shell<'_>, topic: Topic, client: Waiter) {
         self.report_rounds.request(shell, topic, client);
+    }
+
+    /// Passes a new measurement of the disk's delay on to the members, if they need it.
+    pub(crate) fn disk_delay_measured(&mut self, shell: &mut Shell<'_>, delay: Duration) {
+        if self.delay_notices.take_due(shell.now.monotonic, delay) {
+            shell.tell_disk_delay(delay);
+        }
     }
 
     /// Handles a message if it belongs to a survey, and returns whether it does.
@@ -428,7 +439,7 @@ impl Shell<'_> {
     }
 
     /// Tells the members how long a write waits for this node's disk.
-    pub(crate) fn tell_disk_delay(&mut self, delay: Duration) {
+    fn tell_disk_delay(&mut self, delay: Duration) {
         let disk_delay_ms = u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
         let json =
             serde_json::to_string(&Unasked { disk_delay_ms }).expect("figures are plain data");

@@ -300,7 +300,7 @@ impl<'a> Iteration<'a> {
         let Some(delay) = self.executor.review_disk() else { return };
         let own = self.executor.peers.own();
         self.node.note_disk_delay(self.now, own, delay);
-        self.survey(|_, shell| shell.tell_disk_delay(delay));
+        self.survey(|survey, shell| survey.disk_delay_measured(shell, delay));
     }
 
     /// Fires due timers, carries out all effects, and starts or refuses the requests whose wait has ended.
