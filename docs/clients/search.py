@@ -67,7 +67,7 @@ class Bucket:
         after = f"&cursor={cursor}" if cursor else ""
         for _ in self.nodes:
             page = self._json(f"/v1/changes/{self.name}?wait_ms={wait_ms}{after}")
-            if page["has_quorum"]:
+            if page.get("has_quorum", page["missing"] <= 1):  # Release 0.1.5 lacks the field.
                 break
             # This node may be on the wrong side of a network partition, so try the next one.
             self.nodes = [*self.nodes[1:], self.nodes[0]]

@@ -121,6 +121,12 @@ impl Cursor {
         self.layout == Some(layout.id)
     }
 
+    /// Whether the cursor has recorded a layout that the roster does not have. Either of the two may be outdated.
+    #[must_use]
+    pub fn contradicts(&self, roster: &Roster) -> bool {
+        self.layout.is_some() && self.layout != roster.layout.as_ref().map(|it| it.id)
+    }
+
     /// Whether a page on which all members are verified would lead to a better cursor.
     #[must_use]
     pub fn awaits_verification(&self, tolerated_now: u8) -> bool {

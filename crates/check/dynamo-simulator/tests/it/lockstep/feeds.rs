@@ -718,6 +718,24 @@ fn a_zone_that_is_down_prevents_no_new_cursor_and_ends_no_wait() {
 }
 
 #[test]
+fn a_node_that_has_missed_a_plan_does_not_end_a_later_cursor() {
+    let mut script = in_three_zones(Programs::New);
+    Follower::new(&mut script);
+    script.wait(3 * SECOND);
+    isolate_zone(&mut script, true);
+    script.wait(10 * SECOND);
+    // No transfer could end without the zone, so this plan moves nothing.
+    let weights = [1, 2, 3, 4, 5, 6].map(|number| script::reweight(node(number), 2));
+    committed(&script.change(node(1), &weights));
+    script.await_rest_of(&[1, 2, 4, 5].map(node), AT_REST);
+    let mut follower = Follower(FeedRequest::new(bucket(), None));
+    assert!(follower.page(&mut script, node(1)).unwrap().has_quorum);
+    let refusal = follower.page(&mut script, zone()[0]).unwrap_err();
+    assert!(matches!(*refusal, Reply::Failed(Failure::Overloaded { .. })), "{refusal:?}");
+    assert!(follower.page(&mut script, node(2)).unwrap().has_quorum);
+}
+
+#[test]
 fn a_cursor_survives_new_disks_in_one_zone_but_not_in_two() {
     let mut script = in_three_zones(Programs::New);
     let mut follower = Follower::new(&mut script);

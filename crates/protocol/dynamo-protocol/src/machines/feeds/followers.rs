@@ -368,6 +368,13 @@ impl Feeds<'_> {
             let reply = if do_all_agree { lost(reason) } else { Reply::Failed(OVERLOADED) };
             return self.reply(follower.client, reply);
         }
+        // A node that is partitioned from most members may have missed the transfers that the cursor knows.
+        // It must not end the cursor, or make it forget its layout.
+        if cursor.contradicts(&round.roster)
+            && 2 * round.answers.len() < round.roster.needed().count()
+        {
+            return self.reply(follower.client, Reply::Failed(OVERLOADED));
+        }
         let (is_new, was_mended) = (cursor.is_new(), cursor.is_mended());
         let (tolerated, limit) = (self.registers.least_spare_replicas(), follower.request.limit);
         let merged = match cursor.advance(&round.roster, &round.answers, tolerated, limit as usize)

@@ -162,7 +162,8 @@ impl Holder<'_> {
         answer.missing = answer.missing.saturating_sub(has_value.into());
         answer.read_bytes += row_bytes;
         // A head has a longer row, so its empty values are never taken for the real ones.
-        let keeps_values = answer.keeps_small_values && has_value && row_bytes < LISTED_ROW_BYTES_MAX;
+        let keeps_values =
+            answer.keeps_small_values && has_value && row_bytes < LISTED_ROW_BYTES_MAX;
         let record = if keeps_values { record } else { record.without_values() };
         answer.reply_bytes += name.key.as_bytes().len() + record.encoded_len();
         answer.keys.push(ScannedKey { key: name.key, record });
