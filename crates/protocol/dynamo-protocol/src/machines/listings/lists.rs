@@ -1,7 +1,7 @@
 //! Listings: the coordinator asks the replicas for their keys, and the client gets one page.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -21,6 +21,7 @@ use dynamo_messages::{
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{
     Bucket, Instant, Key, NodeId, PartitionId, Position, Reconciliation, RegisterTag, Replication,
+    WallTime,
 };
 use dynamo_versioning::Content;
 
@@ -82,6 +83,9 @@ pub(super) struct ListOperation {
     /// The configuration under which each partition's replicas and r were chosen. All questions carry
     /// this tag, so a quorum never combines answers from two configurations (protocol rule 8).
     chosen_under: Arc<Vec<RegisterTag>>,
+    /// The time by which values expire. By a later one, a value could seem expired that was renewed after
+    /// its rows were read.
+    began: WallTime,
     questions: BTreeMap<OperationId, OpenQuestion>,
     pace: Pace,
     retry: Backoff,
@@ -158,6 +162,7 @@ impl Listings<'_> {
             (partition, replicas)
         };
         let n = self.registers.shown_replication();
+        let began = self.time.cluster_time().likely;
         let mut plan = ListPlan {
             bucket: listing.bucket.clone(),
             reconciliation: listing.reconciliation,
@@ -167,7 +172,7 @@ impl Listings<'_> {
             older_nodes: members().filter(|node| !self.knows_listing(*node)).collect(),
             needed: listing.needed.of(n),
             limit: listing.limit,
-            wall: self.time.cluster_time().likely,
+            wall: began,
             deadline: listing.deadline,
         };
         let r = |id| listing.needed.of(self.registers.read_size(id));
@@ -184,6 +189,7 @@ impl Listings<'_> {
         let list = ListOperation {
             machine,
             chosen_under,
+            began,
             questions: BTreeMap::new(),
             pace: Pace::new(
                 self.base.now.monotonic,
@@ -253,17 +259,19 @@ impl Listings<'_> {
 
     /// Chooses the replicas and r again for each of these partitions whose configuration has changed.
     fn restart_reconfigured(&self, list: &mut ListOperation, refused: &[PartitionId]) {
+        let mut restarted = BTreeSet::new();
         for &id in refused.iter().filter(|id| self.registers.count().contains(**id)) {
             let tag = self.registers.tag(id);
             if list.chosen_under[usize::from(id.0)] == tag {
                 continue;
             }
             Arc::make_mut(&mut list.chosen_under)[usize::from(id.0)] = tag;
-            for OpenQuestion { question, .. } in list.questions.values_mut() {
-                question.partitions.retain(|asked| *asked != id);
-            }
+            restarted.insert(id);
             let needed = list.listing.needed.of(self.registers.read_size(id));
             list.machine.restart(id, self.base.ranked(self.registers.read_set(id).iter()), needed);
+        }
+        for OpenQuestion { question, .. } in list.questions.values_mut() {
+            question.partitions.retain(|asked| !restarted.contains(asked));
         }
     }
 
@@ -321,9 +329,8 @@ impl Listings<'_> {
                 self.base.reply(client, reply);
             }
             ListPurpose::AnswerWithValues(client) => {
-                let now = self.time.cluster_time().likely;
                 let reply = outcome.map_or_else(Reply::Failed, |(keys, next)| {
-                    let objects = values::listed_objects(&list.listing.bucket, keys, now);
+                    let objects = values::listed_objects(&list.listing.bucket, keys, list.began);
                     Reply::Objects { objects, next }
                 });
                 self.base.reply(client, reply);
