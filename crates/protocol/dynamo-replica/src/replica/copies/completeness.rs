@@ -96,9 +96,8 @@ impl Replica {
             return;
         }
         self.uncache_partition(id);
-        if doubt == Doubt::Rows {
-            self.copies.invalidate_heads(id);
-        }
+        // The rebuild of the hash tree hides a lost row from the scrub, whatever the doubt.
+        self.copies.invalidate_heads(id);
         self.copies.losses += 1;
         let partition = self.copies.partitions.get_mut(id);
         let begins = partition.begin_incomplete(doubt);

@@ -114,6 +114,12 @@ impl Replica {
             };
             counters.meta_rows_damaged += u64::from(read.is_none());
         }
+        // A damaged range shows only its first key, and a lost stamp would revive the heads of stamp 0.
+        if recovered.meta.iter().any(|(_, value)| value.is_none()) {
+            for id in self.copies.own.clone() {
+                self.copies.invalidate_heads(id);
+            }
+        }
         if recovered.incomplete {
             self.copies.disk.lost_before_start();
             let own: Vec<PartitionId> = self.copies.own.iter().copied().collect();
