@@ -122,9 +122,15 @@ impl RowLoader {
         failures.extend(loads.drain(room..).map(|load| failure(load.id)));
         self.waiting.fetch_add(loads.len(), Relaxed);
         let batch_loads = if self.is_disk_slow() { 1 } else { BATCH_LOADS_MAX };
+        // Two large rows would occupy both jobs of a batch, so each forms its own.
+        let is_large =
+            |load: &mut RowLoad| !load.purpose.is_read() && self.large_rows.contains(&load.key);
+        let alone: Vec<_> =
+            loads.extract_if(.., is_large).map(|load| VecDeque::from([load])).collect();
         let mut loads = loads.drain(..);
-        while loads.len() > 0 {
-            let waiting: VecDeque<_> = loads.by_ref().take(batch_loads).collect();
+        let next_batch = || (loads.len() > 0).then(|| loads.by_ref().take(batch_loads).collect());
+        for waiting in std::iter::from_fn(next_batch).chain(alone) {
+            let waiting: VecDeque<RowLoad> = waiting;
             let (jobs, results) =
                 (waiting.len().min(JOBS_PER_BATCH), Vec::with_capacity(waiting.len()));
             let batch = Arc::new(Mutex::new(Batch { waiting, results }));
