@@ -191,12 +191,12 @@ impl PeerHealth {
         })
     }
 
-    /// Whether the peer has been suspect, and has not answered since. Unlike
+    /// Whether the peer has been suspect lately, and has not answered since. Unlike
     /// [`is_healthy`](Self::is_healthy), this does not change while the peer is on trial.
     #[must_use]
-    pub fn has_stopped_answering(&self, node: NodeId) -> bool {
-        let peer = self.peers.get(&node);
-        peer.is_some_and(|peer| peer.timeouts_in_a_row >= Self::TIMEOUTS_TO_SUSPECT)
+    pub fn has_stopped_answering(&self, node: NodeId, now: Instant) -> bool {
+        let suspect_until = self.peers.get(&node).and_then(|peer| peer.suspect_until);
+        suspect_until.is_some_and(|until| now < until + Self::SAMPLE_LIFETIME)
     }
 
     /// Whether data should reach this node from elsewhere if it can: the peer is in another zone.

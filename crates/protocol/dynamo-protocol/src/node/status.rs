@@ -79,7 +79,7 @@ impl Node {
     /// Whether this node's last requests to a member have all timed out.
     #[must_use]
     pub fn has_stopped_answering(&self, member: NodeId) -> bool {
-        self.base.health.has_stopped_answering(member)
+        self.base.health.has_stopped_answering(member, self.base.now.monotonic)
     }
 
     /// Members that this node has no link to, and that are not known to be down. A starting node
