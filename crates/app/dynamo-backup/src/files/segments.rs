@@ -15,7 +15,7 @@ pub(crate) const SEGMENTS_MAX: usize = 8;
 /// The memory for the parts of all segments. A single segment may exceed it.
 const MEMORY_MIB_MAX: usize = 256;
 /// A segment holds the part that is being written, the next part, and the source of the next part.
-/// Each backup of the chain adds 1 MiB.
+/// Each backup of the chain adds at least 1 MiB.
 const SEGMENT_MIB: usize = 30;
 
 /// A segment other than the first, as an interrupted restore has left it.
@@ -86,9 +86,15 @@ fn equal_segments(
     let largest = layers.iter().zip(part_ends).max_by_key(|(layer, _)| objects(layer));
     // Parts are assigned to segments by binary search, which would miss a part that is out of order.
     let is_ordered = part_ends.iter().all(|ends| ends.is_sorted());
-    let Some((_, ends)) = largest.filter(|_| is_ordered) else { return Vec::new() };
-    let backups = layers.iter().filter(|layer| !layer.parts.is_empty()).count();
-    let affordable = MEMORY_MIB_MAX / (SEGMENT_MIB + backups);
+    let Some((divided, ends)) = largest.filter(|_| is_ordered) else { return Vec::new() };
+    // A part ends after the value that fills it, so large values make it larger than usual.
+    let part_mib = |layer: &Layer| {
+        let bytes = layer.parts.iter().map(|part| part.bytes).max()?;
+        Some(usize::try_from(bytes >> 20).unwrap_or(usize::MAX).clamp(1, MEMORY_MIB_MAX))
+    };
+    let divided_mib = part_mib(divided).unwrap_or(1);
+    let others_mib = layers.iter().filter_map(part_mib).sum::<usize>().saturating_sub(divided_mib);
+    let affordable = MEMORY_MIB_MAX / (SEGMENT_MIB.max(3 * divided_mib) + 1 + others_mib);
     let count = wanted.min(SEGMENTS_MAX).min(affordable).min(ends.len());
     let starts = (1..count).map(|index| &ends[index * ends.len() / count - 1].1);
     starts.map(|start| ResumedSegment { start: start.clone(), done: start.clone() }).collect()

@@ -48,7 +48,8 @@ impl PresentKeys {
         if self.is_beyond_page(position) && self.keys_until_next_page == 0 {
             let page = next_page(listing(client, bucket, previous, Some(*r)), *patience).await?;
             let Some((keys, _)) = page else {
-                self.settled = Some(false);
+                // The key would keep its whole part in memory.
+                (self.settled, self.previous) = (Some(false), None);
                 return Ok(false);
             };
             self.page = keys.iter().map(|key| Position::of(bucket, key)).collect();

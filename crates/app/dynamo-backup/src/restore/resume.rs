@@ -199,7 +199,9 @@ impl ResumeFile {
             } else {
                 let (source, saved) = (source.clone(), saved.clone());
                 let prefix = options.prefix.clone().unwrap_or_default();
-                let last = (source == current).then(|| last_key.clone());
+                // Later segments may have restored keys although the first one had none.
+                let is_cut_short = source == current && self.state.segments.is_empty();
+                let last = is_cut_short.then(|| last_key.clone());
                 let read = move || Samples::of_backup((&source, &saved), &prefix, last.as_ref());
                 tokio::task::spawn_blocking(read).await??
             };
