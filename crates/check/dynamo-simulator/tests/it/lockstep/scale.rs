@@ -1,6 +1,6 @@
 //! What each kind of work costs as the cluster grows. `docs/operate/performance.md` has the figures.
 //!
-//! `SCALE=250,4096` sets the members and partitions of the cluster. The simulator holds at most 255 nodes.
+//! `SCALE=100,1024` sets the members and partitions. With 250 members, a run exceeds the simulator's limit on events.
 
 #![expect(clippy::print_stdout, reason = "`--nocapture` shows the figures")]
 
