@@ -43,8 +43,6 @@ pub struct Merged {
     pub more: bool,
     /// The members that were silent, await a publication or count as lost, and the removed ones that count as lost.
     pub missing: u32,
-    /// The most of those nodes that may have logged the same change.
-    pub missing_per_set: usize,
 }
 
 /// The cursor has lost more logs than its replica sets tolerate.
@@ -171,8 +169,8 @@ impl Cursor {
         let mut trial = self.clone();
         !self.is_new()
             && trial
-                .advance(roster, answers, tolerated_now, 0)
-                .is_ok_and(|page| page.missing_per_set <= usize::from(trial.tolerated))
+                .advance_by_set(roster, answers, tolerated_now, 0)
+                .is_ok_and(|(_, missing_per_set)| missing_per_set <= usize::from(trial.tolerated))
     }
 
     /// Moves the cursor past at most `limit` keys of the members' answers. `tolerated_now` is the F of
@@ -187,6 +185,20 @@ impl Cursor {
         tolerated_now: u8,
         limit: usize,
     ) -> Result<Merged, TooManyLosses> {
+        self.advance_by_set(roster, answers, tolerated_now, limit).map(|(merged, _)| merged)
+    }
+
+    /// Like [`advance`](Self::advance). Also returns the most missing nodes that may have logged the same change.
+    ///
+    /// # Errors
+    /// The cursor is useless after [`TooManyLosses`].
+    pub fn advance_by_set(
+        &mut self,
+        roster: &Roster,
+        answers: &BTreeMap<NodeId, LogPage>,
+        tolerated_now: u8,
+        limit: usize,
+    ) -> Result<(Merged, usize), TooManyLosses> {
         let layout = roster.layout.as_ref().filter(|it| self.is_new() || self.has_layout(it));
         self.layout = layout.map(|it| it.id);
         // The cursor does not remember which nodes were removed, so these count in every set.
@@ -251,7 +263,7 @@ impl Cursor {
         let missing: BTreeSet<NodeId> = roster.members.iter().filter(is_missing).copied().collect();
         let missing_per_set = per_set(&missing, self.departed);
         let missing = u32::try_from(missing.len() + usize::from(self.departed)).unwrap_or(u32::MAX);
-        Ok(Merged { keys, more, missing, missing_per_set })
+        Ok((Merged { keys, more, missing }, missing_per_set))
     }
 
     /// Drops the tracks of removed nodes. Returns whether one of them may have had unread entries.

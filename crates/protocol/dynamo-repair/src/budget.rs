@@ -265,8 +265,13 @@ impl Budget {
         }
     }
 
-    /// Replaces the configured rates. Returns the peers that [`RateLimit::set`] returns.
-    pub fn set_rates(&mut self, now: Instant, rates: RepairRates) -> Vec<NodeId> {
+    /// Replaces the configured rates. Bytes counted under an earlier maximum no longer delay work.
+    pub fn set_rates(&mut self, now: Instant, rates: RepairRates) {
+        self.replace_rates(now, rates);
+    }
+
+    /// Like [`set_rates`](Self::set_rates). Returns the peers that [`RateLimit::set`] returns.
+    pub fn replace_rates(&mut self, now: Instant, rates: RepairRates) -> Vec<NodeId> {
         self.fill(now);
         self.rates = rates;
         self.limit.set(now, rates.bytes_per_second_max)
@@ -276,6 +281,17 @@ impl Budget {
     #[must_use]
     pub fn rates(&self) -> RepairRates {
         self.rates
+    }
+
+    /// Counts bytes of records that anti-entropy reads or stores.
+    pub fn count_bytes(&mut self, now: Instant, bytes: u64) {
+        self.limit.count_anti_entropy(now, bytes);
+    }
+
+    /// Until when the configured maximum delays the reads and stores of anti-entropy, if it does.
+    #[must_use]
+    pub fn capped_until(&self, now: Instant) -> Option<Instant> {
+        self.limit.anti_entropy_paused_until(now)
     }
 
     /// The share, from 1 to 100 percent.

@@ -154,8 +154,9 @@ fn survives(cursor: &Cursor, roster: &Roster, lost: &[u64]) -> bool {
 #[test]
 fn losses_count_by_replica_set_only_under_the_cursors_layout() {
     let mut cursor = Cursor::now(7, &in_zones(0));
-    let page = cursor.advance(&in_zones(0), &answers(&[1, 2], |_, _| {}), 1, 10).unwrap();
-    assert_eq!((page.missing, page.missing_per_set), (2, 1));
+    let (page, per_set) =
+        cursor.advance_by_set(&in_zones(0), &answers(&[1, 2], |_, _| {}), 1, 10).unwrap();
+    assert_eq!((page.missing, per_set), (2, 1));
     assert!(survives(&cursor, &in_zones(0), &[3, 4]));
     assert!(!survives(&cursor, &in_zones(0), &[1]));
     assert!(!survives(&cursor, &in_zones(1), &[]), "the partitions may have moved away and back");

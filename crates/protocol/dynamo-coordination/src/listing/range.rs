@@ -102,10 +102,18 @@ pub struct RangeList {
 }
 
 impl RangeList {
-    /// Asks `r` replicas of each partition. The plan must list the
-    /// [representatives](PartitionGroups::representatives) of the groups, and have no `after`.
+    /// Asks `r` replicas of each partition. The plan must list all partitions, and have no `after`.
     #[must_use]
-    pub fn new(
+    pub fn new(mut plan: ListPlan, range: KeyRange, r: impl Fn(PartitionId) -> u8) -> Self {
+        plan.partitions.sort_unstable_by_key(|(id, _)| *id);
+        let each_alone = plan.partitions.iter().map(|(id, _)| (*id, *id)).collect();
+        Self::of_groups(plan, Arc::new(PartitionGroups::new(each_alone)), range, r)
+    }
+
+    /// Like [`new`](Self::new), but the plan lists only the
+    /// [representatives](PartitionGroups::representatives) of the groups.
+    #[must_use]
+    pub fn of_groups(
         mut plan: ListPlan,
         groups: Arc<PartitionGroups>,
         range: KeyRange,

@@ -16,7 +16,7 @@ fn start(mut plan: ListPlan, range: KeyRange) -> RangeList {
     let groups = PartitionGroups::new(plan.partitions.clone());
     let replicas = |id: PartitionId| plan.partitions[usize::from(id.0)].clone();
     plan.partitions = groups.representatives().map(replicas).collect();
-    RangeList::new(plan, Arc::new(groups), range, |_| 2)
+    RangeList::of_groups(plan, Arc::new(groups), range, |_| 2)
 }
 
 fn ascending(limit: u32) -> RangeList {

@@ -97,7 +97,7 @@ impl Base {
 
     /// See [`Budget::set_rates`].
     pub(crate) fn set_repair_rates(&mut self, rates: RepairRates) {
-        for peer in self.budget.machine.set_rates(self.now.monotonic, rates) {
+        for peer in self.budget.machine.replace_rates(self.now.monotonic, rates) {
             self.request_repair_pause(peer, Duration::ZERO);
         }
     }

@@ -49,7 +49,7 @@ pub(super) struct Follower {
     /// only asks whether any member knows them.
     is_ahead: bool,
     /// The result of the last round, which has found no key.
-    last: Option<Merged>,
+    last: Option<(Merged, usize)>,
     pub(super) arrived: Instant,
     pub(super) waits_until: Instant,
     /// How long a round may wait for its turn, and again for its answers.
@@ -377,23 +377,25 @@ impl Feeds<'_> {
         }
         let (is_new, was_mended) = (cursor.is_new(), cursor.is_mended());
         let (tolerated, limit) = (self.registers.least_spare_replicas(), follower.request.limit);
-        let merged = match cursor.advance(&round.roster, &round.answers, tolerated, limit as usize)
-        {
-            Ok(merged) => merged,
-            Err(losses) if is_new => {
-                let count = |nodes: usize| u8::try_from(nodes).unwrap_or(u8::MAX);
-                let needed = round.roster.needed().count().saturating_sub(losses.tolerated.into());
-                let (reached, needed) = (count(round.answers.len()), count(needed));
-                let failure = Failure::NotEnoughReplicas { reached, needed };
-                return self.reply(follower.client, Reply::Failed(failure));
-            }
-            Err(losses) => return self.reply(follower.client, lost(&reason_of(losses))),
-        };
+        let page =
+            match cursor.advance_by_set(&round.roster, &round.answers, tolerated, limit as usize) {
+                Ok(page) => page,
+                Err(losses) if is_new => {
+                    let count = |nodes: usize| u8::try_from(nodes).unwrap_or(u8::MAX);
+                    let needed =
+                        round.roster.needed().count().saturating_sub(losses.tolerated.into());
+                    let (reached, needed) = (count(round.answers.len()), count(needed));
+                    let failure = Failure::NotEnoughReplicas { reached, needed };
+                    return self.reply(follower.client, Reply::Failed(failure));
+                }
+                Err(losses) => return self.reply(follower.client, lost(&reason_of(losses))),
+            };
+        let (merged, _) = &page;
         // A follower that asks seldom should not carry its losses for one more request.
         let may_forgive = cursor.is_mended() && !was_mended;
         let is_time_over = self.base.now.monotonic >= follower.waits_until && !may_forgive;
         if !merged.keys.is_empty() || is_time_over || self.must_end_waits() {
-            return self.reply_page(&follower, merged);
+            return self.reply_page(&follower, page);
         }
         round.unread_members(cursor).for_each(|node| self.state.subscriptions.renew_early(node));
         follower.stage = if merged.more || may_forgive {
@@ -401,7 +403,7 @@ impl Feeds<'_> {
         } else {
             Stage::Waiting(round.roster.digest())
         };
-        follower.last = Some(merged);
+        follower.last = Some(page);
         self.state.followers.insert(id, follower);
     }
 
@@ -409,13 +411,13 @@ impl Feeds<'_> {
     pub(super) fn end_early(&mut self, id: OperationId) {
         let Some(mut follower) = self.state.followers.remove(&id) else { return };
         match follower.last.take() {
-            Some(merged) => self.reply_page(&follower, merged),
+            Some(page) => self.reply_page(&follower, page),
             None => self.reply(follower.client, Reply::Failed(OVERLOADED)),
         }
     }
 
-    fn reply_page(&mut self, follower: &Follower, merged: Merged) {
-        let Merged { keys, more, missing, missing_per_set } = merged;
+    fn reply_page(&mut self, follower: &Follower, (merged, missing_per_set): (Merged, usize)) {
+        let Merged { keys, more, missing } = merged;
         let cursor = follower.cursor.as_ref().expect("a round has made the cursor");
         let mut page = FeedPage::default();
         page.cursor = cursor.seal(&self.state.key, &follower.request.bucket);

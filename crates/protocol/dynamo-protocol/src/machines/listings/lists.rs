@@ -179,7 +179,7 @@ impl Listings<'_> {
         let (machine, chosen_under) = if let ListPurpose::AnswerRange(_, range) = &listing.purpose {
             let (groups, tags) = self.state.range_layout.current(self.registers);
             plan.partitions = groups.representatives().map(with_replicas).collect();
-            (AnyList::Range(RangeList::new(plan, groups, range.clone(), r)), tags)
+            (AnyList::Range(RangeList::of_groups(plan, groups, range.clone(), r)), tags)
         } else {
             plan.partitions =
                 count.partitions().filter(|id| *id >= first).map(with_replicas).collect();
