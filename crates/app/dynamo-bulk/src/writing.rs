@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use dynamo_client::datatypes::{self, Presence};
 use dynamo_client::{
-    Bucket, Client, Command, Context, Expiry, GetError, Key, Object, Put, PutError, Replication,
-    RequestId, SiblingReply, Snapshot, UpdateError,
+    Bucket, Client, Command, Context, Expiry, GetError, Invalid, Key, Object, Put, PutError,
+    Replication, RequestId, SiblingReply, Snapshot, UpdateError,
 };
 
 use crate::ndjson::Value;
@@ -117,6 +117,21 @@ impl Destination {
             self.put(key, version, context.take()).await?;
         }
         Ok(())
+    }
+
+    /// Writes a key that a listing has omitted, without reading it. Returns false if it must be read after all:
+    /// the deletes of a key count as its siblings until a put with a context replaces them.
+    pub async fn write_unlisted(
+        &self,
+        key: &Key,
+        versions: Vec<Version>,
+    ) -> Result<bool, ObjectError> {
+        match self.write(key, versions, None).await {
+            Err(ObjectError::Put(PutError::Invalid {
+                reason: Invalid::TooManySiblings, ..
+            })) => Ok(false),
+            written => written.map(|()| true),
+        }
     }
 
     /// Writes an object of a linearizable bucket; with `keeps_value`, only if the key is absent.

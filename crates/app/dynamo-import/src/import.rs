@@ -16,8 +16,9 @@ use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_bulk::text::{counted, counted_as, harmless};
 use dynamo_bulk::writing::{Destination, Outcome, Version, named_w};
 use dynamo_bulk::{bucket_settings, clock, reporter};
-use dynamo_client::{BucketSettings, Client, Reconciliation, Replication, SiblingReply};
+use dynamo_client::{Bucket, BucketSettings, Client, Reconciliation, Replication, SiblingReply};
 
+use crate::absent_keys::AbsentKeys;
 use crate::import_file::Object;
 use crate::job::{self, Item, Jobs};
 use crate::options::ImportOptions;
@@ -34,6 +35,8 @@ struct Import<'a> {
     blind: bool,
     /// Whether to [`create`] each key before reading it. This ends with the first key that cannot be created.
     expects_absent_keys: Arc<AtomicBool>,
+    /// `None` if every key must be read.
+    absent: Option<AbsentKeys>,
     progress: Progress,
     hasher: RandomState,
     key_hashes: BTreeSet<u64>,
@@ -57,7 +60,8 @@ pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u
     // A blind import compares nothing, so it can do without a majority.
     let metadata = Metadata::discover(client, blind.then_some(1), SHORT_PATIENCE).await?;
     let n = metadata.cluster.replication;
-    let BucketSettings { r, w, expiry, .. } = metadata.settings(&bucket).await?.settings;
+    let settings = metadata.settings(&bucket).await?.settings;
+    let BucketSettings { r, w, expiry, .. } = settings;
     let mut import = Import {
         metadata: &metadata,
         expiry,
@@ -70,6 +74,7 @@ pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u
         },
         blind,
         expects_absent_keys: Arc::new(AtomicBool::new(bucket.is_linearizable() && !blind)),
+        absent: None,
         progress: Progress::new("objects", source.count()),
         hasher: RandomState::new(),
         key_hashes: BTreeSet::new(),
@@ -80,6 +85,9 @@ pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u
         skipped: 0,
         failed: 0,
     };
+    if !blind && may_skip_reads(&bucket, settings, n) {
+        import.absent = AbsentKeys::of(&import.destination).await;
+    }
     let read = job::run(source, &bucket, concurrency, &mut import).await;
     let Import { progress, repeated, with_siblings, unchanged, expired, skipped, failed, .. } =
         import;
@@ -127,8 +135,17 @@ fn read_quorum(r: u8, n: Replication, is_blind: bool) -> u8 {
     if is_blind { r } else { r.max(n.majority()) }
 }
 
-/// Writes a key of a linearizable bucket only if it is absent, which needs no read. Other buckets have no
-/// such condition: there, an unseen value or tombstone would remain as a sibling.
+/// A listing omits deleted and expired values, and a put without a context does not replace them. Where timestamps
+/// decide, a delete could then win. Expired values would pile up, and a get with a low r could miss the delete.
+/// A linearizable bucket has [`create`] instead.
+fn may_skip_reads(bucket: &Bucket, settings: BucketSettings, n: Replication) -> bool {
+    let BucketSettings { r, expiry, reconciliation, .. } = settings;
+    let is_safe =
+        reconciliation == Reconciliation::Siblings && expiry.is_none() && r >= n.majority();
+    !bucket.is_linearizable() && (bucket.is_typed() || is_safe)
+}
+
+/// Writes a key of a linearizable bucket only if it is absent, which needs no read.
 async fn create(destination: &Destination, item: &Item) -> Result<Outcome, ObjectError> {
     match item {
         Item::Plain(it) => {
@@ -153,6 +170,7 @@ impl Jobs for Import<'_> {
         let before = self.metadata.settings(bucket).await?;
         let restored = bucket_settings::restore(client, &before, &fitted, &self.progress).await;
         let BucketSettings { r, w, expiry, .. } = fitted.settings;
+        self.absent.take_if(|_| !may_skip_reads(bucket, fitted.settings, n));
         self.destination.r = read_quorum(r, n, self.blind);
         (self.destination.w, self.expiry) = (named_w(w, n), expiry);
         restored.context("cannot restore the bucket's settings")
@@ -171,6 +189,7 @@ impl Jobs for Import<'_> {
     fn job(&self, item: Item) -> impl Future<Output = Self::Outcome> + Send + 'static {
         let (destination, blind, expiry) = (self.destination.clone(), self.blind, self.expiry);
         let expects_absent_keys = Arc::clone(&self.expects_absent_keys);
+        let is_absent = self.absent.as_ref().is_some_and(|keys| keys.contains(item.key()));
         async move {
             if expects_absent_keys.load(Ordering::Relaxed) {
                 match create(&destination, &item).await {
@@ -184,12 +203,16 @@ impl Jobs for Import<'_> {
             let Object { key, values, .. } = match item {
                 Item::Plain(object) => object,
                 Item::Typed(object) => {
-                    return destination.replace_typed(&object.key, &object.value, !blind).await;
+                    let compares = !blind && !is_absent;
+                    return destination.replace_typed(&object.key, &object.value, compares).await;
                 }
             };
             let versions = versions_of(&values);
             if blind {
                 destination.write(&key, versions, None).await?;
+                return Ok(Outcome::Written);
+            }
+            if is_absent && destination.write_unlisted(&key, versions.clone()).await? {
                 return Ok(Outcome::Written);
             }
             let is_equal = |found: &[SiblingReply]| {
@@ -201,6 +224,9 @@ impl Jobs for Import<'_> {
     }
 
     fn ended(&mut self, item: &Item, outcome: Self::Outcome) {
+        if let Some(keys) = &mut self.absent {
+            keys.remove(item.key());
+        }
         match outcome.map_err(|error| error.in_bucket(&self.destination.bucket)) {
             Ok(Outcome::Written) => {}
             Ok(Outcome::Unchanged) => self.unchanged += 1,

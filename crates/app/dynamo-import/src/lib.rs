@@ -10,6 +10,7 @@
 //!
 //! Progress, warnings and result lines go to the program through [`dynamo_bulk::reporter`].
 
+mod absent_keys;
 mod backlog;
 mod import;
 pub mod import_file;

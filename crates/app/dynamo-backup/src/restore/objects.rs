@@ -13,9 +13,7 @@ use dynamo_bulk::retries::{ObjectError, RequestError as _};
 use dynamo_bulk::text::harmless;
 use dynamo_bulk::typed_value::{TypedValue, memory_of};
 use dynamo_bulk::writing::{Destination, Outcome};
-use dynamo_client::{
-    Bucket, Client, Expiry, Invalid, Key, PutError, SettingsError, SiblingReply, WallTime,
-};
+use dynamo_client::{Bucket, Client, Expiry, Key, SettingsError, SiblingReply, WallTime};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
@@ -399,19 +397,8 @@ impl Job {
             let outcome = destination.write_linearizable(key, &versions(), true).await?;
             return Ok(Change::Created.if_written(&outcome));
         }
-        if !self.reads {
-            if self.is_dry_run {
-                return Ok(Change::Created);
-            }
-            match destination.write(key, versions(), None).await {
-                // A listing omits a deleted key, whose delete counts as a sibling until a put
-                // with a context replaces it.
-                Err(ObjectError::Put(PutError::Invalid {
-                    reason: Invalid::TooManySiblings,
-                    ..
-                })) => {}
-                written => return written.map(|()| Change::Created),
-            }
+        if !self.reads && (self.is_dry_run || destination.write_unlisted(key, versions()).await?) {
+            return Ok(Change::Created);
         }
         let found = destination.read(key).await?;
         let has_value = !found.siblings.is_empty();

@@ -41,6 +41,26 @@ fn objects_survive_import_export_and_import_unchanged() {
 }
 
 #[test]
+fn an_import_into_an_empty_bucket_reads_only_repeated_keys_where_that_is_safe() {
+    let store = FakeStore::start(3);
+    store.set_n(3);
+    store.must(&["bucket", "set", "stamped", "--profile", "timestamp"]);
+    store.must(&["bucket", "set", "expiring", "--expiry-seconds", "60"]);
+    store.must(&["bucket", "set", "hasty", "-r", "1"]);
+    let lines = records(3) + "{\"key\":\"k00001\",\"value\":\"again\"}\n";
+    let reads = |bucket| {
+        let import = store.dynamo_with_input(&["import", bucket, "-"], lines.as_bytes());
+        assert_says(&import, 0, "1 object repeats");
+        let reads = store.take_read_quorums().len();
+        assert_eq!(text(&store.must(&["get", bucket, "k00001"]).stdout), "again");
+        store.take_read_quorums();
+        reads
+    };
+    // The first two imports also list the bucket.
+    assert_eq!(["b", "b", "stamped", "expiring", "hasty"].map(reads), [2, 5, 4, 4, 4]);
+}
+
+#[test]
 fn an_import_replaces_the_existing_versions() {
     let store = FakeStore::start(1);
     store.add("b", b"k", "old", "text/plain");
@@ -72,6 +92,7 @@ fn the_last_line_of_a_key_wins_and_a_fatal_line_stops_the_import_after_all_earli
 #[test]
 fn an_import_writes_what_a_pipe_has_delivered_without_waiting_for_more() {
     let store = FakeStore::start(1);
+    store.add("b", b"k00000", "old", "text/plain");
     store.outgrow_replies("k00000");
     let mut import = store.command(&["import", "b", "-"]);
     let mut import = import.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -258,8 +279,13 @@ fn an_import_compares_with_replicas_and_not_with_fallbacks() {
     for (bucket, line) in
         [("b", r#"{"key":"k","value":1}"#), ("@b", r#"{"key":"k","type":"string","value":"5"}"#)]
     {
-        let import = store.dynamo_with_input(&["import", bucket, "-"], line.as_bytes());
-        assert_says(&import, 0, "1 object written");
+        for said in ["1 object written", "1 unchanged"] {
+            assert_says(
+                &store.dynamo_with_input(&["import", bucket, "-"], line.as_bytes()),
+                0,
+                said,
+            );
+        }
         assert_eq!(store.sloppy_gets(), 0, "{bucket}");
     }
 }
