@@ -107,7 +107,11 @@ impl Draft {
         let (compressed, finished) = encoder.finish();
         finished?;
         let last_key_base64 = STANDARD.encode(last_key.as_bytes());
-        Ok(Some((compressed, Summary { number, objects, missing, last_key_base64 })))
+        let unpacked_bytes = (bytes.len() > FULL_OF_CHANGES_BYTES).then_some(bytes.len() as u64);
+        Ok(Some((
+            compressed,
+            Summary { number, objects, missing, last_key_base64, unpacked_bytes },
+        )))
     }
 }
 
@@ -118,6 +122,8 @@ pub(super) struct Summary {
     objects: u64,
     missing: u64,
     last_key_base64: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unpacked_bytes: Option<u64>,
 }
 
 /// What the manifest says of a part.
@@ -129,6 +135,9 @@ pub(crate) struct Part {
     pub(super) objects: u64,
     pub(super) missing: u64,
     last_key_base64: String,
+    /// The size before compression. Parts of at most 1 MiB lack it, as do those of releases up to 0.1.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unpacked_bytes: Option<u64>,
     /// A change feed cursor that was taken after this part was read. Only some parts have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) cursor: Option<String>,
@@ -139,7 +148,7 @@ pub(crate) type Damage = anyhow::Error;
 
 impl Part {
     pub(super) fn new(summary: Summary, bytes: usize, hash: blake3::Hash) -> Self {
-        let Summary { number, objects, missing, last_key_base64 } = summary;
+        let Summary { number, objects, missing, last_key_base64, unpacked_bytes } = summary;
         Self {
             number,
             bytes: bytes as u64,
@@ -147,8 +156,14 @@ impl Part {
             objects,
             missing,
             last_key_base64,
+            unpacked_bytes,
             cursor: None,
         }
+    }
+
+    /// The memory that the objects take, or a lower bound if the manifest does not say.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        self.unpacked_bytes.unwrap_or(self.bytes)
     }
 
     /// The key after which the next part of the bucket begins.

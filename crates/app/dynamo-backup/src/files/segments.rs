@@ -9,6 +9,7 @@ use anyhow::ensure;
 use dynamo_client::{Bucket, Key};
 
 use super::chain::{ChainedBucket, Layer, RingPlace, ring_place};
+use super::part::Part;
 
 /// At the default concurrency, each segment still has 32 writes that can share a sync.
 pub(crate) const SEGMENTS_MAX: usize = 8;
@@ -89,7 +90,7 @@ fn equal_segments(
     let Some((divided, ends)) = largest.filter(|_| is_ordered) else { return Vec::new() };
     // A part ends after the value that fills it, so large values make it larger than usual.
     let part_mib = |layer: &Layer| {
-        let bytes = layer.parts.iter().map(|part| part.bytes).max()?;
+        let bytes = layer.parts.iter().map(Part::memory_bytes).max()?;
         Some(usize::try_from(bytes >> 20).unwrap_or(usize::MAX).clamp(1, MEMORY_MIB_MAX))
     };
     let divided_mib = part_mib(divided).unwrap_or(1);

@@ -225,6 +225,21 @@ fn segments_hold_each_newest_object_once_and_resume_after_any_of_them() {
     }
 }
 
+#[test]
+fn parts_that_are_large_only_when_unpacked_get_fewer_segments() {
+    let directory = tempdir().unwrap();
+    let root = &*folder(&directory.path().join("root"));
+    let (_, mut writer) = begin(root, DAY);
+    writer.begin_bucket(Heading::of(&bucket("a"))).unwrap();
+    let mut objects = ["1", "2", "3", "4", "5", "6", "7", "8"].map(object);
+    objects.sort_by_key(|object| Position::of(&bucket("a"), &object.key));
+    objects[0].versions[0].0.bytes = vec![0; 16 << 20].into();
+    objects.into_iter().for_each(|object| writer.add_part(draft([object])).unwrap());
+    writer.finish(Vec::new()).unwrap();
+    let saved = chain_of(root, 1, Scope::Needed).buckets.remove(&bucket("a")).unwrap();
+    assert_eq!(segments::split(&bucket("a"), saved, 8).unwrap().len(), 5);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
