@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use super::resume::ResumeFile;
-use super::segment_reader::SegmentReader;
+use super::segment_reader::{SegmentReader, next_of};
 use super::target::Target;
 use super::{PlannedBucket, Setup};
 use crate::files::part::SavedObject;
@@ -177,17 +177,13 @@ impl<'a> Restore<'a> {
         self.finish_jobs().await
     }
 
-    /// Reads from the segment with the fewest writes in progress. So the segments share the concurrency
-    /// equally, and the writes to a slow replica set cannot take all of it.
+    /// Returns the next object, with the index of its segment.
     async fn next_object(
         &mut self,
         readers: &mut [SegmentReader],
     ) -> anyhow::Result<Option<(usize, SavedObject)>> {
-        loop {
-            let open = readers.iter_mut().enumerate().filter(|(_, reader)| !reader.has_ended());
-            let next = open.min_by_key(|(segment, _)| self.in_flight[*segment]);
-            let Some((segment, reader)) = next else { return Ok(None) };
-            match reader.next().await {
+        while let Some((segment, next)) = next_of(readers, &self.in_flight).await {
+            match next {
                 Ok(Some(Ok(object))) => return Ok(Some((segment, object))),
                 Ok(None) => {}
                 Ok(Some(Err(damage))) if self.options.salvage => {
@@ -201,6 +197,7 @@ impl<'a> Restore<'a> {
                 Err(error) => return self.finish_jobs().await.and(Err(error)),
             }
         }
+        Ok(None)
     }
 
     /// Lets the resume file start a checkpoint at the saved objects that were taken last.

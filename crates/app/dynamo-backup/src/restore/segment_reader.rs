@@ -1,5 +1,9 @@
 //! Yields the objects of one segment of a bucket, while another thread loads the segment's next part.
 
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
 use dynamo_client::{Bucket, Key};
 use tokio::task::JoinHandle;
 
@@ -8,6 +12,8 @@ use crate::files::merge::Merge;
 use crate::files::part::{Damage, Objects, SavedObject};
 use crate::files::segments::Segment;
 
+/// `None` at the end of the segment.
+type Next = anyhow::Result<Option<Result<SavedObject, Damage>>>;
 type Loading = JoinHandle<(Merge, anyhow::Result<Option<Result<Objects, Damage>>>)>;
 
 pub(super) struct SegmentReader {
@@ -31,37 +37,58 @@ impl SegmentReader {
         Self { start, end, done, present: None, objects: None, loading }
     }
 
-    pub(super) fn has_ended(&self) -> bool {
-        self.loading.is_none()
-    }
-
     /// Whether the object that was yielded last is the last of its part.
     pub(super) fn is_at_end_of_part(&self) -> bool {
         self.objects.as_ref().is_none_or(Objects::is_empty)
     }
 
     /// After damage, the next call continues with the next part.
-    pub(super) async fn next(&mut self) -> anyhow::Result<Option<Result<SavedObject, Damage>>> {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Next> {
         loop {
             if let Some(object) = self.objects.as_mut().map(Objects::next).transpose()?.flatten() {
                 self.done = Some(object.key.clone());
-                return Ok(Some(Ok(object)));
+                return Poll::Ready(Ok(Some(Ok(object))));
             }
             self.objects = None;
-            let Some(loading) = self.loading.take() else { return Ok(None) };
-            let (merge, loaded) = loading.await?;
+            let Some(loading) = &mut self.loading else { return Poll::Ready(Ok(None)) };
+            let ended = ready!(Pin::new(loading).poll(cx));
+            self.loading = None;
+            let (merge, loaded) = ended?;
             let Some(loaded) = loaded? else {
                 // A resumed run then needs none of this segment's parts.
                 self.done = self.end.clone().or(self.done.take());
-                return Ok(None);
+                return Poll::Ready(Ok(None));
             };
             self.loading = Some(load(merge));
             match loaded {
                 Ok(objects) => self.objects = Some(objects),
-                Err(damage) => return Ok(Some(Err(damage))),
+                Err(damage) => return Poll::Ready(Ok(Some(Err(damage)))),
             }
         }
     }
+}
+
+/// Reads from the segment with the fewest writes `in_flight`, among those that need not wait for a download.
+/// So the segments share the concurrency equally, and neither a slow replica set nor a slow part delays the others.
+/// Returns the segment's index, or `None` once all have ended.
+pub(super) async fn next_of(
+    readers: &mut [SegmentReader],
+    in_flight: &[usize],
+) -> Option<(usize, Next)> {
+    let mut open = Vec::from_iter((0..readers.len()).filter(|it| readers[*it].loading.is_some()));
+    if open.is_empty() {
+        return None;
+    }
+    open.sort_by_key(|segment| in_flight[*segment]);
+    poll_fn(|cx| {
+        for &segment in &open {
+            if let Poll::Ready(next) = readers[segment].poll_next(cx) {
+                return Poll::Ready(Some((segment, next)));
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 fn load(mut merge: Merge) -> Loading {
@@ -69,4 +96,26 @@ fn load(mut merge: Merge) -> Loading {
         let loaded = merge.next();
         (merge, loaded)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reader(loading: Loading) -> SegmentReader {
+        let loading = Some(loading);
+        SegmentReader { start: None, end: None, done: None, present: None, objects: None, loading }
+    }
+
+    #[tokio::test]
+    async fn a_download_that_hangs_delays_no_other_segment() {
+        let ended = tokio::spawn(std::future::pending());
+        ended.abort();
+        let mut readers = [reader(tokio::spawn(std::future::pending())), reader(ended)];
+        let next = tokio::time::timeout(
+            std::time::Duration::from_secs(30),
+            next_of(&mut readers, &[0, 9]),
+        );
+        assert!(matches!(next.await, Ok(Some((1, Err(_))))));
+    }
 }
