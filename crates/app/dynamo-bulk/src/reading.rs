@@ -12,6 +12,7 @@ use dynamo_client::{
 };
 use tokio::task::JoinHandle;
 
+use crate::reporter;
 use crate::retries::{ObjectError, RequestError as _, Retries, repeat};
 use crate::text::harmless;
 use crate::typed_value::memory_of;
@@ -246,7 +247,12 @@ async fn next_objects(
         match list.next_objects().await {
             Ok(objects) => return Ok(objects.map(|objects| Page { objects, rest: list, skipped })),
             // The values may have needed too much time or memory. Any other cause fails the keys too.
-            Err(_) => skipped = PAGES_WITHOUT_VALUES,
+            Err(error) => {
+                reporter::note(&format!(
+                    "warning: cannot list keys with their values, so the next keys are read one by one: {error}"
+                ));
+                skipped = PAGES_WITHOUT_VALUES;
+            }
         }
     }
     let page = next_page(list, patience).await?;
