@@ -3,6 +3,7 @@
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use dynamo_messages::feed::FEED_QUORUMS_FROM;
 use dynamo_messages::{Attempt as NamedAttempt, Failure, Reply, Request, RequestExtras, TimeLimit};
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::{BucketKind, NodeId, ObjectName, QuorumScope, WallTime};
@@ -275,10 +276,13 @@ impl Inner {
 }
 
 impl Client {
-    /// Whether a change feed page lacks more logs than N minus a majority, so that its node may be
-    /// on the wrong side of a network partition.
-    pub(crate) fn lacks_too_many_logs(&self, missing: u32) -> bool {
-        missing as usize > self.inner.cluster.table().map_or(0, |table| table.spare_replicas())
+    /// Whether a change feed page has a quorum although it does not say so. An older node reports only the
+    /// `missing` logs, of which N minus a majority are tolerable. A newer node knows N better than this client.
+    pub(crate) fn infers_feed_quorum(&self, node: NodeId, missing: u32) -> bool {
+        let link = self.inner.connections.link(node);
+        let spare = self.inner.cluster.table().map_or(0, |table| table.spare_replicas());
+        missing == 0
+            || link.is_some_and(|link| link.format < FEED_QUORUMS_FROM) && missing as usize <= spare
     }
 
     fn is_abroad(&self, node: NodeId) -> bool {

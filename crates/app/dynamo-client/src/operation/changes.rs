@@ -221,8 +221,7 @@ impl Changes {
         };
         match self.client.call(call, request).await.map_err(ChangesError::from) {
             Ok((node, Reply::Changes(mut page))) => {
-                // Nodes of older releases report only `missing`.
-                page.has_quorum |= !self.client.lacks_too_many_logs(page.missing);
+                page.has_quorum |= self.client.infers_feed_quorum(node, page.missing);
                 Ok((node, page))
             }
             Ok((_, Reply::ChangesRefused { reason, detail })) => Err(match reason {

@@ -111,6 +111,15 @@ impl FakeCluster {
         state.last_views.insert(node, (view, ring));
     }
 
+    /// Describes the cluster as if each of its nodes held every partition.
+    pub(crate) fn replicate_everywhere(&self) {
+        let mut state = self.state.lock().unwrap();
+        let (view, ring) = state.view.as_mut().unwrap();
+        view.replication = Replication::new(u8::try_from(self.nodes.len()).unwrap()).unwrap();
+        ring.replication = view.replication;
+        ring.replicas = (0..PARTITIONS).flat_map(|_| self.nodes.keys().copied()).collect();
+    }
+
     /// Makes a node ignore all requests, including probes. Its connections stay open.
     pub(crate) fn set_paused(&self, node: Option<NodeId>) {
         self.state.lock().unwrap().paused = node;

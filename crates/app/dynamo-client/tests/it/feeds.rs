@@ -128,6 +128,16 @@ async fn a_page_with_a_quorum_keeps_its_node_however_many_logs_it_lacks() {
 }
 
 #[tokio::test]
+async fn the_client_judges_the_quorum_only_for_nodes_that_cannot() {
+    for (format, has_quorum) in [(Format(6), true), (Format::NEWEST, false)] {
+        let cluster = FakeCluster::start_with_format(format, 3, |_, _| page_that_lacks(1));
+        cluster.replicate_everywhere();
+        let mut changes = cluster.client().await.changes(&object(0).0).after("a");
+        assert_eq!(changes.next_page().await.unwrap().has_quorum, has_quorum, "{format:?}");
+    }
+}
+
+#[tokio::test]
 async fn an_incomplete_page_does_not_hide_a_loss_that_the_next_node_reports() {
     let lost = Reply::ChangesRefused { reason: FeedRefusal::Lost, detail: String::new() };
     let (_cluster, client) = patient(vec![page_that_lacks(2), Behaviour::Answer(lost)]).await;
