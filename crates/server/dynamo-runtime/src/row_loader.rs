@@ -121,33 +121,41 @@ impl RowLoader {
         let room = WAITING_MAX.saturating_sub(self.waiting.load(Relaxed)).min(loads.len());
         failures.extend(loads.drain(room..).map(|load| failure(load.id)));
         self.waiting.fetch_add(loads.len(), Relaxed);
-        let batch_loads = if self.is_disk_slow() { 1 } else { BATCH_LOADS_MAX };
         // Two large rows would occupy both jobs of a batch, so each forms its own.
-        let is_large =
-            |load: &mut RowLoad| !load.purpose.is_read() && self.large_rows.contains(&load.key);
-        let alone: Vec<_> =
-            loads.extract_if(.., is_large).map(|load| VecDeque::from([load])).collect();
+        let alone =
+            Vec::from_iter(loads.extract_if(.., |load| self.large_rows.contains(&load.key)));
+        let batch_loads = if self.is_disk_slow() { 1 } else { BATCH_LOADS_MAX };
         let mut loads = loads.drain(..);
-        let next_batch = || (loads.len() > 0).then(|| loads.by_ref().take(batch_loads).collect());
-        for waiting in std::iter::from_fn(next_batch).chain(alone) {
-            let waiting: VecDeque<RowLoad> = waiting;
-            let (jobs, results) =
-                (waiting.len().min(JOBS_PER_BATCH), Vec::with_capacity(waiting.len()));
-            let batch = Arc::new(Mutex::new(Batch { waiting, results }));
-            let submit_job = |_: &usize| {
-                let (loader, batch, large) =
-                    (Arc::clone(self), Arc::clone(&batch), Arc::clone(large));
-                regular
-                    .submit(Box::new(move |engine| loader.work_on(engine, &batch, &large)))
-                    .is_ok()
-            };
-            if (0..jobs).take_while(submit_job).count() == 0 {
-                let refused = take(&mut lock(&batch).waiting);
-                self.waiting.fetch_sub(refused.len(), Relaxed);
-                failures.extend(refused.iter().map(|load| failure(load.id)));
-            }
+        while loads.len() > 0 {
+            failures.extend(self.queue_batch(loads.by_ref().take(batch_loads), regular, large));
+        }
+        for load in alone {
+            failures.extend(self.queue_batch([load], regular, large));
         }
         failures
+    }
+
+    /// Returns the failures of all `loads` if the regular pool has no room for a job.
+    fn queue_batch(
+        self: &Arc<Self>,
+        loads: impl IntoIterator<Item = RowLoad>,
+        regular: &ReadPool,
+        large: &Arc<ReadPool>,
+    ) -> Vec<Event> {
+        let waiting = VecDeque::from_iter(loads);
+        let (jobs, results) =
+            (waiting.len().min(JOBS_PER_BATCH), Vec::with_capacity(waiting.len()));
+        let batch = Arc::new(Mutex::new(Batch { waiting, results }));
+        let submit_job = |_: &usize| {
+            let (loader, batch, large) = (Arc::clone(self), Arc::clone(&batch), Arc::clone(large));
+            regular.submit(Box::new(move |engine| loader.work_on(engine, &batch, &large))).is_ok()
+        };
+        if (0..jobs).take_while(submit_job).count() > 0 {
+            return Vec::new();
+        }
+        let refused = take(&mut lock(&batch).waiting);
+        self.waiting.fetch_sub(refused.len(), Relaxed);
+        refused.iter().map(|load| failure(load.id)).collect()
     }
 
     /// Runs loads of a batch until none waits. It then reports all finished loads, including those of the other
@@ -316,6 +324,19 @@ mod tests {
                 count += reported.blocking_recv().unwrap().len();
             }
         }
+    }
+
+    #[test]
+    fn each_write_of_a_large_row_has_a_job_of_its_own() {
+        let (results, _reported) = mpsc::channel(16);
+        let (loader, mut loads) = (loader(results.clone(), results), reads(12));
+        for load in &mut loads[..3] {
+            load.purpose = Purpose::Write;
+            loader.large_rows.note(&load.key, 1 << 20);
+        }
+        let (pool, _block) = blocked_pool(&empty_engine());
+        assert_eq!(loader.submit(&mut loads, &pool, &pool), []);
+        assert!(pool.queued_jobs() >= JOBS_PER_BATCH + 3);
     }
 
     #[test]
