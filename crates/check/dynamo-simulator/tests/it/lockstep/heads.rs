@@ -129,6 +129,22 @@ fn the_head_of_a_vanished_row_becomes_invalid_also_after_a_restart() {
 }
 
 #[test]
+fn damaged_metadata_invalidates_the_heads_of_all_partitions() {
+    let mut script = cluster(1, Programs::New);
+    let mut all = keys("k", 20);
+    write_large(&mut script, &all);
+    // A partition stores a stamp only after it has lost a row.
+    let stamp = rows::head_stamp_key(script.partition_of(&all[0]));
+    assert!(script.vanish_row(node(1), &rows::object_key(&name(&all.remove(0)))));
+    script.wait(MINUTE);
+    script.faults().refused_writes.insert(node(1), is_fill);
+    // A damaged range shows only its first key, so it may hide the stamps of other partitions.
+    assert!(script.damage_row(node(1), Column::Meta, stamp));
+    script.restart(node(1));
+    assert!(loads_to_list(&mut script, &all) >= all.len());
+}
+
+#[test]
 fn a_node_that_takes_a_partition_back_before_the_purge_lists_no_key_that_was_deleted_meanwhile() {
     let mut script = cluster(2, Programs::New);
     let all = keys("k", 20);

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use dynamo_messages::datatypes::Command;
 use dynamo_messages::listing::{ListedObject, ListedValue};
 use dynamo_messages::{Options, PeerMessage, Reply, Request, Update};
+use dynamo_protocol::Lane;
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::Script;
 use dynamo_types::{Bucket, Format, Key, ObjectName, Profile, RequestId};
 
 use super::listings::{fill, indexed, set_of};
-use super::{SECOND, messages, node};
+use super::{SECOND, bucket, messages, node};
 use crate::steps::keys;
 
 /// Lists a bucket, and compares each value with a get. Returns the keys with a value, and those without.
@@ -113,6 +114,29 @@ fn a_listed_value_has_its_expiry_and_is_gone_afterwards() {
     assert_eq!(listed(&mut script, "plain", 2), sets(&["k"], &[]));
     script.wait(6 * SECOND);
     assert_eq!(listed(&mut script, "plain", 2), sets(&[], &[]));
+}
+
+#[test]
+fn a_slow_page_shows_the_values_of_its_start() {
+    let mut script = indexed(3, 3);
+    script.expire_after(5 * SECOND);
+    script.write(node(1), "k", "v", &[]);
+    script.wait(4 * SECOND);
+    script.faults().held_lanes.insert((node(2), node(1), Lane::Background));
+    let options = Options { r: Some(3), timeout_ms: Some(10_000), ..Options::default() };
+    let request = Request::ListObjects {
+        bucket: bucket(),
+        after: None,
+        prefix: "".into(),
+        limit: 9,
+        options,
+    };
+    let asked = script.ask(node(1), request);
+    script.wait(SECOND * 3 / 2);
+    assert_eq!(script.answer(asked), None);
+    script.release_messages();
+    let Some(Reply::Objects { objects, .. }) = script.answer(asked) else { panic!("no page") };
+    assert!(objects[0].value.is_some());
 }
 
 #[test]
