@@ -4,7 +4,7 @@ mod objects;
 mod present_keys;
 mod resume;
 mod revocations;
-mod samples;
+pub(crate) mod samples;
 mod segment_reader;
 mod target;
 

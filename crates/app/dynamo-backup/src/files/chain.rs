@@ -20,9 +20,9 @@ use super::segments::ResumedSegment;
 use super::series::folder_name;
 
 /// Orders the objects of a bucket as its parts do.
-pub(super) type RingPlace = (Position, Key);
+pub(crate) type RingPlace = (Position, Key);
 
-pub(super) fn ring_place(bucket: &Bucket, key: Key) -> RingPlace {
+pub(crate) fn ring_place(bucket: &Bucket, key: Key) -> RingPlace {
     (Position::of(bucket, &key), key)
 }
 

@@ -158,6 +158,12 @@ impl ResumeFile {
         position.with_context(|| self.damaged())
     }
 
+    fn segments(&self) -> anyhow::Result<Vec<ResumedSegment>> {
+        let segments: anyhow::Result<_> =
+            self.state.segments.iter().map(SavedSegment::parse).collect();
+        segments.with_context(|| self.damaged())
+    }
+
     fn damaged(&self) -> String {
         format!("{} is damaged; {START_OVER}", self.path.display())
     }
@@ -199,10 +205,10 @@ impl ResumeFile {
             } else {
                 let (source, saved) = (source.clone(), saved.clone());
                 let prefix = options.prefix.clone().unwrap_or_default();
-                // Later segments may have restored keys although the first one had none.
-                let is_cut_short = source == current && self.state.segments.is_empty();
-                let last = is_cut_short.then(|| last_key.clone());
-                let read = move || Samples::of_backup((&source, &saved), &prefix, last.as_ref());
+                let (last, later) =
+                    ((source == current).then(|| last_key.clone()), self.segments()?);
+                let read =
+                    move || Samples::of_backup((&source, &saved), &prefix, last.as_ref(), &later);
                 tokio::task::spawn_blocking(read).await??
             };
             if let Some(OnlySample { name, expires_at }) = &self.state.sample
@@ -260,9 +266,7 @@ impl ResumeFile {
         let finished = counted(self.state.counts.selected, "object");
         reporter::note(&format!("resuming in {bucket}; earlier runs have processed {finished}"));
         if let Some(saved) = chain.buckets.get_mut(&bucket).filter(|_| !lost.contains(&bucket)) {
-            let segments: anyhow::Result<_> =
-                self.state.segments.iter().map(SavedSegment::parse).collect();
-            saved.resumed_segments = segments.with_context(|| self.damaged())?;
+            saved.resumed_segments = self.segments()?;
         }
         chain.skip_through(&bucket, key, lost)
     }

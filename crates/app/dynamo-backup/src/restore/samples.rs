@@ -10,8 +10,9 @@ use dynamo_bulk::writing::Destination;
 use dynamo_client::{Bucket, Key, WallTime};
 use serde::{Deserialize, Serialize};
 
-use crate::files::chain::ChainedBucket;
+use crate::files::chain::{ChainedBucket, ring_place};
 use crate::files::merge::Merge;
+use crate::files::segments::ResumedSegment;
 
 /// A few keys could all have been written again by clients, or spared by an interrupted deletion.
 const SPREAD_MAX: usize = 16;
@@ -19,7 +20,7 @@ const SPREAD_MAX: usize = 16;
 /// Some of the objects that were restored into one bucket.
 #[derive(Default, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Samples {
+pub(crate) struct Samples {
     offered: u64,
     /// `spread` has every `1 << halvings`th of the offered objects, beginning with the first.
     halvings: u8,
@@ -36,26 +37,38 @@ struct Sample {
 }
 
 impl Samples {
-    /// Samples the first unexpired objects of a saved bucket that have this prefix, up to the key
-    /// `last`. This usually reads one part of each backup in the chain, and blocks.
-    pub(super) fn of_backup(
+    /// Samples the first restored and unexpired objects of a saved bucket that have this prefix. An unfinished
+    /// bucket is restored up to the key `last`, and in the `later` segments. This usually reads one part of
+    /// each backup in the chain, and blocks.
+    pub(crate) fn of_backup(
         (bucket, saved): (&Bucket, &ChainedBucket),
         prefix: &str,
         last: Option<&Key>,
+        later: &[ResumedSegment],
     ) -> anyhow::Result<Self> {
+        let place = |key: &Key| ring_place(bucket, key.clone());
+        let later = later.iter().map(|it| (Some(place(&it.start)), place(&it.done)));
+        // The ends are compared by their places, because an increment may have deleted their keys.
+        let ranges =
+            last.map(|last| Vec::from_iter([(None, place(last))].into_iter().chain(later)));
         let (mut samples, mut merge) = (Self::default(), Merge::new(bucket, saved));
         while samples.offered == 0
             && let Some(objects) = merge.next()?
         {
             let mut objects = objects?;
             while let Some(object) = objects.next()? {
+                if let Some(ranges) = &ranges {
+                    let here = place(&object.key);
+                    match ranges.iter().find(|(_, done)| here <= *done) {
+                        None => return Ok(samples),
+                        Some((Some(start), _)) if here <= *start => continue,
+                        Some(_) => {}
+                    }
+                }
                 if object.key.as_bytes().starts_with(prefix.as_bytes())
                     && object.has_value_at(clock::wall())
                 {
                     samples.offer(&object.key, object.expires_at());
-                }
-                if last == Some(&object.key) {
-                    return Ok(samples);
                 }
             }
         }

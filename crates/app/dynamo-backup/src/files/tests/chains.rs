@@ -12,6 +12,7 @@ use crate::files::plan::{self, Plan};
 use crate::files::segments::{self, ResumedSegment, Segment};
 use crate::files::series::{self, folder_name};
 use crate::files::{folder, prune};
+use crate::restore::samples::Samples;
 use crate::s3::test_server::TestServer;
 
 const CLUSTER: ClusterId = ClusterId(1);
@@ -223,6 +224,28 @@ fn segments_hold_each_newest_object_once_and_resume_after_any_of_them() {
         let error = resumed(whole(), &segments, &beyond_its_segment).unwrap_err();
         assert!(error.to_string().contains("do not fit the backup"), "{error}");
     }
+}
+
+#[test]
+fn a_resumed_restore_samples_only_what_its_segments_have_restored() {
+    let directory = tempdir().unwrap();
+    let root = &*folder(&directory.path().join("root"));
+    add(root, &["a k=1 l=1 m=1 n=1 o=1 p=1"]);
+    let objects = in_restore_order(&chain_of(root, 1, Scope::Needed)).unwrap();
+    let keys = Vec::from_iter(objects.into_iter().map(|(_, it)| it.key));
+    // The key at which the first segment ends is deleted.
+    add(root, &[&format!("a {}=", String::from_utf8_lossy(keys[1].as_bytes()))]);
+    let chain = chain_of(root, 2, Scope::Needed);
+    let later = [ResumedSegment { start: keys[3].clone(), done: keys[4].clone() }];
+    let is_sampled = |key: &Key| {
+        let (a, prefix) = (bucket("a"), std::str::from_utf8(key.as_bytes()).unwrap());
+        let samples = Samples::of_backup((&a, &chain.buckets[&a]), prefix, Some(&keys[1]), &later);
+        serde_json::to_value(samples.unwrap()).unwrap()["offered"] == 1
+    };
+    assert_eq!(
+        Vec::from_iter(keys.iter().map(is_sampled)),
+        [true, false, false, false, true, false]
+    );
 }
 
 #[test]
