@@ -98,17 +98,21 @@ pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u
     if progress.done() + skipped + failed == 0 {
         reporter::note(&format!("warning: {name} holds no objects"));
     }
+    let keeps_siblings = async || {
+        anyhow::Ok(
+            metadata.settings(&bucket).await?.settings.reconciliation == Reconciliation::Siblings,
+        )
+    };
     if repeated > 0 {
-        let all_stay = blind && !bucket.is_typed() && !bucket.is_linearizable();
+        let all_stay =
+            blind && !bucket.is_typed() && !bucket.is_linearizable() && keeps_siblings().await?;
         let effect = if all_stay { "with --blind all values stay" } else { "the last one counts" };
         reporter::note(&format!(
             "warning: {} an earlier key; {effect}",
             counted_as(repeated, "object repeats", "objects repeat")
         ));
     }
-    if with_siblings > 0
-        && metadata.settings(&bucket).await?.settings.reconciliation != Reconciliation::Siblings
-    {
+    if with_siblings > 0 && !keeps_siblings().await? {
         reporter::note(&format!(
             "warning: {} siblings, but a get in {bucket} returns only one; \
              see `dynamo bucket set --reconciliation siblings`",

@@ -58,6 +58,10 @@ fn an_import_into_an_empty_bucket_reads_only_repeated_keys_where_that_is_safe() 
     };
     // The first two imports also list the bucket.
     assert_eq!(["b", "b", "stamped", "expiring", "hasty"].map(reads), [2, 5, 4, 4, 4]);
+    for (bucket, effect) in [("b", "all values stay"), ("stamped", "the last one counts")] {
+        let words = ["import", bucket, "-", "--blind"];
+        assert_says(&store.dynamo_with_input(&words, lines.as_bytes()), 0, effect);
+    }
 }
 
 #[test]
