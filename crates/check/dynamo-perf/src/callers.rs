@@ -35,6 +35,8 @@ pub(crate) struct Traffic {
     pub(crate) operations: Operations,
     pub(crate) extent: Extent,
     pub(crate) distribution: Distribution,
+    /// The load uses `records` consecutive records, starting with this number.
+    pub(crate) first: u64,
     pub(crate) records: u64,
     pub(crate) value_bytes: u32,
     /// The most operations in progress.
@@ -86,8 +88,9 @@ pub(crate) struct Callers {
 
 impl Callers {
     pub(crate) fn start(driver: Arc<dyn Driver>, traffic: Traffic) -> Self {
-        let Traffic { operations, extent, distribution, records, value_bytes, clients, seed } =
-            traffic;
+        let Traffic {
+            operations, extent, distribution, records, value_bytes, clients, seed, ..
+        } = traffic;
         let (load, time) = match extent {
             Extent::EveryRecord => (Load::closed(clients as usize), None),
             Extent::For(time) => (Load::closed(clients as usize), Some(time)),
@@ -111,6 +114,7 @@ impl Callers {
                 Operations::Mix(_) => Action::Put,
             };
             let record = if time.is_some() { next.record } else { scattered(turn.number, records) };
+            let record = traffic.first + record;
             let request = Request { turn: turn.number, action, record, value: workload.value() };
             call(driver.clone(), shared.clone(), extent, turn, request)
         };

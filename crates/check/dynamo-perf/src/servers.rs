@@ -220,9 +220,8 @@ impl Servers {
         Ok(nodes.map(|(now, before)| std::array::from_fn(|at| now[at] - before[at])).collect())
     }
 
-    /// Ends the servers and deletes their data. Nodes get SIGTERM, because profilers write their
-    /// results at a regular end.
-    pub(crate) async fn remove(mut self) -> Result<()> {
+    /// Ends the servers. Nodes get SIGTERM, because profilers write their results at a regular end.
+    pub(crate) async fn stop(&mut self) -> Result<()> {
         if self.kind == Kind::Dynamo && self.check_running().is_ok() {
             self.signal_all(Signal::SIGTERM)?;
             for process in self.processes() {
@@ -230,7 +229,12 @@ impl Servers {
                 ensure!(status.success(), "a node stopped with {status}; {}", process.log_end());
             }
         }
-        self.kill(..)?;
+        self.kill(..)
+    }
+
+    /// Ends the servers and deletes their data.
+    pub(crate) async fn remove(mut self) -> Result<()> {
+        self.stop().await?;
         Ok(fs_err::remove_dir_all(&self.directory)?)
     }
 }

@@ -6,10 +6,12 @@
 //! - `plain`: the rows that are measured without further options.
 //! - `compare`: measures stores by turns. `beside_redis` does so with `redis-benchmark`, in its
 //!   `redis_rows`. `turns`: what both share. `warm_up`: warms up a JVM. `health`: waits for recovery.
+//! - `bulk`: the rows of a comparison whose data is larger than the caches.
 //! - `fill`: takes one store through phases. `count`: the work of each request, from `valgrind`.
 //! - `summary`: the medians and ratios of all of them.
 
 mod beside_redis;
+mod bulk;
 mod cassandra;
 mod compare;
 mod contender;

@@ -83,6 +83,7 @@ impl<'a> Testbed<'a> {
     /// Half gets and half puts of 1 KiB, spread evenly over all keys. The caller sets the extent.
     pub(super) fn traffic(&mut self) -> Traffic {
         Traffic {
+            first: 0,
             operations: Operations::Mix(Mix::A),
             extent: Extent::EveryRecord,
             distribution: Distribution::Uniform,

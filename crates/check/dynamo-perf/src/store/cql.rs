@@ -7,6 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use dynamo_bench::workload::key_of;
+use futures_util::TryStreamExt as _;
+use futures_util::future::try_join_all;
 use scylla::client::execution_profile::{ExecutionProfile, ExecutionProfileBuilder};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
@@ -30,6 +32,9 @@ const SCHEMA: [&str; 2] = [
 ];
 const PUT: &str = "INSERT INTO bench.records (key, value) VALUES (?, ?)";
 const GET: &str = "SELECT value FROM bench.records WHERE key = ?";
+const SCAN: &str = "SELECT key, value FROM bench.records WHERE token(key) > ? AND token(key) <= ?";
+/// Bounds the values in the pages that a scan requests concurrently. `dynamo export` has the same bound.
+const SCAN_BYTES_MAX: u32 = 16 << 20;
 
 /// Clones share their connections.
 #[derive(Debug, Clone)]
@@ -88,6 +93,38 @@ impl Cql {
             read.with_context(|| format!("{} cannot read from all replicas", node.address))?;
         }
         Ok(())
+    }
+
+    /// Makes the nodes flush the table's memtable every 100 ms from now on. Unlike `nodetool`, this needs no JMX.
+    pub(crate) async fn flush_continually(&self) -> Result<()> {
+        let alter = "ALTER TABLE bench.records WITH memtable_flush_period_in_ms = 100";
+        Box::pin(self.session.query_unpaged(alter, ())).await.map(drop).context("cannot flush")
+    }
+
+    /// Visits every key with its value. Each of the `clients` pages through an equal range of tokens.
+    pub(crate) async fn scan(
+        &self,
+        clients: u32,
+        value_bytes: u32,
+        visit: impl Fn(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let mut select = self.session.prepare(SCAN).await?;
+        select.set_is_idempotent(true);
+        select.set_page_size((SCAN_BYTES_MAX / clients / value_bytes).clamp(1, 5000).try_into()?);
+        // The first range can exclude `i64::MIN`, because no key has that token.
+        let bound = |part: u32| {
+            let offset = u128::from(u64::MAX) * u128::from(part) / u128::from(clients);
+            i64::MIN.wrapping_add_unsigned(offset as u64)
+        };
+        let scan_range = async |part| {
+            let pages = self.session.execute_iter(select.clone(), (bound(part), bound(part + 1)));
+            let mut rows = Box::pin(pages).await?.rows_stream::<(Bytes, Bytes)>()?;
+            while let Some((key, value)) = rows.try_next().await? {
+                visit(&key, &value)?;
+            }
+            Ok(())
+        };
+        try_join_all((0..clients).map(scan_range)).await.map(drop)
     }
 
     async fn read(&self, key: &[u8]) -> Outcome<Option<usize>> {

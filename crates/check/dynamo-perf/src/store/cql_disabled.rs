@@ -18,6 +18,14 @@ impl Cql {
         match *self {}
     }
 
+    pub(crate) async fn flush_continually(&self) -> Result<()> {
+        match *self {}
+    }
+
+    pub(crate) async fn scan(&self, _: u32, _: u32, _: impl Sized) -> Result<()> {
+        match *self {}
+    }
+
     pub(crate) async fn check_all_nodes(&self) -> Result<()> {
         match *self {}
     }

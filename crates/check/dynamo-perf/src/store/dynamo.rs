@@ -1,14 +1,34 @@
 //! Dynamo's native client and its HTTP interface. Puts carry no context.
 
+use anyhow::{Result, bail};
 use bytes::Bytes;
 use dynamo_bench::http::HttpTarget;
 use dynamo_bench::target::{get_kind, put_kind};
 use dynamo_bench::workload::key_of;
+use dynamo_bulk::reading::{Found, NextPage, ReadOptions, Reading, listing};
 use dynamo_client::{Bucket, Client, DeleteError};
 
-use super::{Outcome, Store};
+use super::{Outcome, Store, TIMEOUT};
 
 pub(crate) struct Native(pub(crate) Client, pub(crate) Bucket);
+
+impl Native {
+    /// Visits every key with its value, as `dynamo export --concurrency CLIENTS` does for N = 3.
+    pub(crate) async fn scan(
+        &self,
+        clients: u32,
+        visit: impl Fn(&[u8], &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let options = ReadOptions { r: 2, concurrency: clients.try_into()?, patience: TIMEOUT };
+        let page = NextPage::of(listing(&self.0, &self.1, None, Some(options.r)), TIMEOUT);
+        let mut reading = Reading::new(&self.0, &self.1, page, options).strict();
+        while let Some((key, found)) = reading.next().await? {
+            let Found::Object(siblings) = found else { bail!("the scan returned {found:?}") };
+            siblings.iter().try_for_each(|sibling| visit(key.as_bytes(), &sibling.value))?;
+        }
+        Ok(())
+    }
+}
 
 impl Store for Native {
     async fn put(&self, _: u64, record: u64, value: Bytes) -> Outcome {

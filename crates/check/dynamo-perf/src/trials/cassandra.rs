@@ -17,7 +17,12 @@ pub(super) const NODES: u8 = 3;
 pub(super) const HEAP_GIB: u32 = 2;
 
 /// Writes the configuration files, and returns how to start the nodes.
-pub(super) fn create(java: &Path, directory: &Path, clients: u32) -> Result<Vec<Server>> {
+pub(super) fn create(
+    java: &Path,
+    directory: &Path,
+    clients: u32,
+    is_bulk: bool,
+) -> Result<Vec<Server>> {
     let (ports, agent) = (Ports::reserve(2)?, jar(java, "jamm-")?);
     let [cql_port, storage_port] = [1, 2].map(|number| ports.address(number).port());
     let seeds: Vec<_> = (1..=NODES).map(|node| format!("{}:{storage_port}", host(node))).collect();
@@ -25,11 +30,14 @@ pub(super) fn create(java: &Path, directory: &Path, clients: u32) -> Result<Vec<
     // In batch mode a write occupies its thread until the sync ends. With the default of 32 threads,
     // the writes of more clients could not share one sync.
     let write_threads = clients.clamp(32, 256);
+    // With its default, Cassandra would hardly flush during a bulk load. This is Dynamo's write buffer size.
+    let memtables = if is_bulk { "memtable_offheap_space: 64MiB" } else { "" };
     let launch = |node| {
         let (root, host) = (absolute(node_directory(directory, node))?, host(node));
         let shared = include_str!("cassandra/settings.yaml");
         let settings = format!(
             "{shared}
+{memtables}
 concurrent_writes: {write_threads}
 listen_address: {host}
 rpc_address: {host}
@@ -115,10 +123,10 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (root, java) = (directory.path(), directory.path().join("java"));
         fs::create_dir(root.join("lib")).unwrap();
-        assert!(create(&java, root, 64).unwrap_err().to_string().contains("has no jamm-"));
+        assert!(create(&java, root, 64, false).unwrap_err().to_string().contains("has no jamm-"));
 
         fs::write(root.join("lib/jamm-1.jar"), "").unwrap();
-        let launches = create(&java, root, 64).unwrap();
+        let launches = create(&java, root, 64, false).unwrap();
         assert_eq!(launches.iter().map(|it| it.address.ip()).collect::<BTreeSet<_>>().len(), 3);
         for Server { address, log, .. } in &launches {
             assert!(address.ip().is_loopback() && address.port() == launches[0].address.port());

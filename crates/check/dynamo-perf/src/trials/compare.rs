@@ -18,12 +18,13 @@ use super::contender::{Contender, QUIET_CPU_SHARE};
 use super::options::{Options, Other};
 use super::rows::{Interface, Pace, Row};
 use super::summary::{FAILED, Figure, Summary};
-use super::{cassandra, health, turns, warm_up};
-use crate::callers::Extent;
+use super::{bulk, cassandra, health, turns, warm_up};
+use crate::callers::{Extent, Traffic};
 use crate::chart::speed;
 use crate::servers::Kind;
 use crate::store::resp::Commands;
 use crate::store::{PIPELINE, TIMEOUT, lock};
+use crate::tally::Tally;
 
 /// A turn warms up for a fifth of its duration, and at most this long.
 const WARM_UP_MAX: Duration = Duration::from_secs(2);
@@ -39,8 +40,9 @@ pub(super) async fn run(options: &Options, directory: &Path) -> Result<()> {
     }
     let mut order = turns::order(options.rounds, options.rows.len(), sides.len());
     // The fixed-rate rows run last. Their rate depends on all rounds of YCSB A, and a pause could
-    // change how a store ranks its replicas in the other rows.
-    order.sort_by_key(|(_, row, _)| options.rows[*row].has_fixed_rate());
+    // change how a store ranks its replicas in the other rows. `load` runs first, because it writes the data.
+    let stage = |row: Row| (row.has_fixed_rate(), row.id != "load");
+    order.sort_by_key(|(_, row, _)| stage(options.rows[*row]));
     for (round, row, measured) in order {
         take_turn(&mut sides, &mut summary, measured, round, options.rows[row]).await?;
     }
@@ -85,6 +87,13 @@ fn print_method(options: &Options, summary: &Summary) {
         println!(
             "The fixed-rate rows send YCSB A at {rate} operations/s. Latency counts from the time when an operation was due,
   and a failure counts as {TIMEOUT:?}. With a paused node, the CPU time includes the recovery."
+        );
+    }
+    if options.is_bulk() {
+        println!(
+            "The row `load` adds {} records. Reads follow a flush, but the page cache may hold the files.
+  A scan counts each record as an operation, and its latency is that of a whole scan.",
+            options.bulk_records
         );
     }
     match options.beside {
@@ -144,7 +153,8 @@ async fn take_turn(
             println!("{}", turns::STILL_BUSY);
         }
         let (side, is_disturbed) = (&mut sides[measured], resting >= QUIET_CPU_SHARE);
-        if !is_disturbed || attempt == ATTEMPTS_MAX {
+        // A repeated load would overwrite its keys instead of adding them.
+        if !is_disturbed || attempt == ATTEMPTS_MAX || row.id == "load" {
             side.doubtful_turns += u32::from(is_disturbed || !is_settled);
             let served = options.rows.iter().filter(|it| side.store.row(**it) == row);
             for name in BTreeSet::from_iter(served.map(|row| row.name)) {
@@ -157,6 +167,9 @@ async fn take_turn(
             // If the store stays busy, the next attempt notices that.
             side.store.settle().await?;
         }
+    }
+    if row.id == "load" && round == options.rounds {
+        sides[measured].prepare_reads().await?;
     }
     Ok(())
 }
@@ -209,7 +222,7 @@ impl<'a> Side<'a> {
             written.await.with_context(|| format!("cannot write the records to {name}"))?;
         }
         if options.is_beside(Other::Cassandra) {
-            is_cold = !warm_up::run(&mut store).await?;
+            is_cold = !warm_up::run(&mut store, Row::named("ycsb-a")).await?;
             println!("failures of {name} before the rounds: {}", store.failures);
             // A cold JVM may miss Cassandra's own deadlines, which does not affect the measurements.
             store.failures.0.retain(|kind, _| !matches!(&**kind, "read timeout" | "write timeout"));
@@ -217,6 +230,16 @@ impl<'a> Side<'a> {
         }
         let doubtful_turns = u32::from(!store.settle().await?);
         Ok(Self { store, doubtful_turns, is_cold, is_suspended: false })
+    }
+
+    /// Flushes the loaded data, and warms up the code that reads files, which YCSB A has hardly run.
+    async fn prepare_reads(&mut self) -> Result<()> {
+        bulk::flush(&mut self.store).await?;
+        for row in self.store.options.rows.iter().filter(|row| row.id != "load") {
+            self.is_cold |= !warm_up::run(&mut self.store, *row).await?;
+        }
+        self.doubtful_turns += u32::from(!self.store.settle().await?);
+        Ok(())
     }
 
     /// Suspends JVMs while they rest. Afterwards they get time to finish their overdue periodic tasks.
@@ -258,14 +281,24 @@ impl<'a> Side<'a> {
 
         // The CPU time spans from one quiet moment to the next, so it includes the warm-up.
         let (before, own_before) = (store.servers.usage()?, own_cpu()?);
-        let warm = store.play(&driver, traffic((options.duration / 5).min(WARM_UP_MAX), 0)).await?;
+        let (mut warm, mut measured) = (Tally::default(), traffic(options.duration, 1));
+        if row.id == "load" {
+            let added =
+                |rounds| options.bulk_records * u64::from(rounds) / u64::from(options.rounds);
+            let (first, records) =
+                (options.records + added(round - 1), added(round) - added(round - 1));
+            measured = Traffic { extent: Extent::EveryRecord, first, records, ..measured };
+        } else {
+            let time = (options.duration / 5).min(WARM_UP_MAX);
+            warm = bulk::play(store, row, &driver, traffic(time, 0)).await?;
+        }
         // Each round pauses a different node, because a store may still avoid the previous node.
         let paused =
             (row.pace == Pace::Paused).then(|| round as usize % usize::from(options.nodes));
         if let Some(node) = paused {
             store.servers.processes()[node].signal(Signal::SIGSTOP)?;
         }
-        let tally = store.play(&driver, traffic(options.duration, 1)).await?;
+        let tally = bulk::play(store, row, &driver, measured).await?;
         let own = own_cpu()? - own_before;
         if let Some(node) = paused {
             store.servers.processes()[node].signal(Signal::SIGCONT)?;

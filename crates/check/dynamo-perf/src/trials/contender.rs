@@ -74,7 +74,9 @@ impl<'a> Contender<'a> {
             Kind::Dynamo => create_nodes(side, directory, options)?,
             Kind::Etcd => other(etcd::create(program, directory, options)?),
             Kind::Redis => other(redis::create(program, directory, options)?),
-            Kind::Cassandra => other(cassandra::create(program, directory, options.clients)?),
+            Kind::Cassandra => {
+                other(cassandra::create(program, directory, options.clients, options.is_bulk())?)
+            }
         };
         if !options.count {
             println!("# {} ({})", side.name, version(side)?);
@@ -244,7 +246,7 @@ fn create_nodes(
     Ok((Servers { https, ..Servers::of_cluster(side.name, &cluster) }, redis))
 }
 
-fn bucket(name: &'static str) -> Bucket {
+pub(super) fn bucket(name: &'static str) -> Bucket {
     Bucket::parse(name).expect("a valid name")
 }
 

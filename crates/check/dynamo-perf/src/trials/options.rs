@@ -35,6 +35,7 @@ const COUNTED_ROWS: &str = "put get http-put http-get redis-set redis-get";
 const CASSANDRA_ROWS: &str = "put get ycsb-a ycsb-b ycsb-c fixed-rate paused";
 /// Fewer than for other stores, because each round takes over two minutes.
 const CASSANDRA_ROUNDS: u32 = 3;
+const CACHE: &str = "storage.cache_bytes";
 
 /// Measure local nodes, alone or beside another store or the last release: see docs/operate/performance.md.
 #[derive(Debug, Clone, Parser)]
@@ -75,7 +76,8 @@ pub struct Options {
     /// disks by itself. In a `pipelined-` row, each caller sends 16 commands in one write.
     /// `redis-mixed` has counters, locks, hashes, sets and sorted sets. YCSB A, B and C have 50, 95 and
     /// 100 % gets. `fixed-rate` is YCSB A in an open loop at --rate, for twice --duration; `paused` is
-    /// the same while one node is paused with SIGSTOP.
+    /// the same while one node is paused with SIGSTOP. `--beside cassandra --rows load,uncached-get,scan`
+    /// adds --bulk-records keys to stores with small caches, and then reads them.
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "fill")]
     pub(super) rows: Vec<Row>,
     /// Operations per second in the rows `fixed-rate` and `paused` [default: a quarter of the slower
@@ -114,6 +116,9 @@ pub struct Options {
     #[arg(long, default_value_t = 10_000)]
     #[arg(value_parser = value_parser!(u64).range(1..=1_000_000_000))]
     pub(super) records: u64,
+    /// Number of new keys that the row `load` writes, in equal parts over the rounds.
+    #[arg(long, default_value_t = 150_000, value_parser = value_parser!(u64).range(1000..=1_000_000_000))]
+    pub(super) bulk_records: u64,
     /// How timed loads choose keys. Only uniform keys defeat the caches. YCSB rows always use zipfian keys.
     #[arg(long, value_enum, default_value_t = Distribution::Uniform)]
     pub(super) distribution: Distribution,
@@ -215,6 +220,9 @@ impl Options {
             other if other != Some(Other::Redis) && is_given("redis_rows") => {
                 Some("--redis-rows needs --beside redis")
             }
+            _ if is_given("bulk_records") && !options.is_bulk() => {
+                Some("--bulk-records needs the row `load`")
+            }
             Some(Other::Cassandra) => None,
             _ => (is_given("warm_up") || is_given("speculate_after"))
                 .then_some("--warm-up and --speculate-after need --beside cassandra"),
@@ -225,6 +233,9 @@ impl Options {
 
         if options.is_beside(Other::Cassandra) && !is_given("rounds") {
             options.rounds = CASSANDRA_ROUNDS;
+        }
+        if options.is_bulk() && !options.settings.iter().any(|it| it.starts_with(CACHE)) {
+            options.settings.push(format!("{CACHE}=16MiB"));
         }
         options.is_trial = is_given(TRIAL);
         if !is_given("nodes") && (options.fill || options.is_beside(Other::Threads)) {
@@ -310,6 +321,14 @@ impl Options {
                 "the rows `fixed-rate` and `paused` need a rate; add --rate or the row `ycsb-a`"
             ),
         }
+        if self.is_bulk() {
+            // The small caches would distort the other rows.
+            ensure!(
+                row.is_bulk() && self.rows[0].id == "load" && self.is_beside(Other::Cassandra),
+                "`load`, `uncached-get` and `scan` need --beside cassandra, `load` first, and no other rows"
+            );
+            return Ok(());
+        }
         if row.pace == Pace::Paused {
             ensure!(self.nodes >= 3, "the row `paused` needs at least --nodes 3 to keep a quorum");
             ensure!(!is_etcd, "the row `paused` does not support etcd");
@@ -323,7 +342,7 @@ impl Options {
             Some(Other::Valkey) => ensure!(row.is_redis(), "Valkey has only the `redis-` rows"),
             Some(Other::Cassandra) => ensure!(
                 Row::list(CASSANDRA_ROWS).contains(&row),
-                "Cassandra has only these rows: {CASSANDRA_ROWS}"
+                "Cassandra has only these rows: {CASSANDRA_ROWS} load uncached-get scan"
             ),
             Some(Other::Redis | Other::Release) | None => {}
         }
@@ -342,11 +361,15 @@ impl Options {
     pub(super) fn traffic(&self, operations: Operations, extent: Extent, seed: u64) -> Traffic {
         let Self { distribution, records, value_bytes, clients, .. } = *self;
         let distribution = if operations.is_mix() { Distribution::Zipfian } else { distribution };
-        Traffic { operations, extent, distribution, records, value_bytes, clients, seed }
+        Traffic { operations, extent, distribution, first: 0, records, value_bytes, clients, seed }
     }
 
     pub(super) fn is_beside(&self, other: Other) -> bool {
         self.beside == Some(other)
+    }
+
+    pub(super) fn is_bulk(&self) -> bool {
+        self.rows.iter().any(|row| row.is_bulk())
     }
 
     /// The directory below which the data goes.
@@ -404,7 +427,8 @@ impl Options {
         }
         let stores = if self.fill { 1 } else { self.sides().len() as u64 };
         let sets = Row::loading(&self.rows).len().max(1) as u64;
-        let data = sets * self.records * (u64::from(self.value_bytes) + RECORD_OVERHEAD_BYTES);
+        let records = sets * self.records + if self.is_bulk() { self.bulk_records } else { 0 };
+        let data = records * (u64::from(self.value_bytes) + RECORD_OVERHEAD_BYTES);
         let copies = u64::from(self.replication()) * COPIES_ON_DISK;
         stores * (data * copies + u64::from(self.nodes) * SERVER_BYTES)
     }
@@ -466,6 +490,8 @@ mod tests {
             ("--beside valkey --nodes 1", "needs two disks"),
             ("--beside cassandra --rows cas", "Cassandra has only"),
             ("--beside cassandra --rows put --nodes 2", "needs --nodes 3"),
+            ("--beside cassandra --rows scan", "`load` first"),
+            ("--beside cassandra --rows load,get", "no other rows"),
             ("--beside cassandra --fill", "does not support --fill"),
             ("--beside cassandra --rows paused", "need a rate"),
             ("--beside etcd --rows paused --rate 9", "does not support etcd"),
@@ -488,6 +514,7 @@ mod tests {
             "--beside redis --distribution uniform",
             "--beside redis --fill",
             "--count --rounds 2",
+            "--beside cassandra --bulk-records 5000",
             "--beside etcd --warm-up 1m",
         ] {
             assert_eq!(parse(line).unwrap_err(), ErrorKind::ArgumentConflict, "{line}");

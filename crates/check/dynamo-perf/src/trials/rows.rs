@@ -14,7 +14,7 @@ const PUT: Operations = Operations::Only(Action::Put);
 const GET: Operations = Operations::Only(Action::Get);
 
 /// A row's position decides its keys, so new rows go last.
-const ROWS: [Row; 21] = [
+const ROWS: [Row; 24] = [
     row("put", "put, native", Native, PUT, Full),
     row("get", "get, native", Native, GET, Full),
     row("http-put", "put, HTTP", Http, PUT, Full),
@@ -37,6 +37,9 @@ const ROWS: [Row; 21] = [
     row("ycsb-c", "YCSB C", Native, Operations::Mix(Mix::C), Full),
     row("fixed-rate", "fixed rate", Native, Operations::Mix(Mix::A), Fixed),
     row("paused", "fixed rate, node paused", Native, Operations::Mix(Mix::A), Paused),
+    row("load", "bulk load", Native, PUT, Full),
+    row("uncached-get", "get, uncached", Native, GET, Full),
+    row("scan", "full scan", Native, GET, Full),
 ];
 
 /// A load of a comparison.
@@ -114,6 +117,10 @@ impl Row {
 
     pub(super) fn has_fixed_rate(self) -> bool {
         matches!(self.pace, Fixed | Paused)
+    }
+
+    pub(super) fn is_bulk(self) -> bool {
+        matches!(self.id, "load" | "uncached-get" | "scan")
     }
 
     pub(super) fn is_redis(self) -> bool {

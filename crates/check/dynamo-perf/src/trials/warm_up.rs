@@ -1,4 +1,4 @@
-//! Runs YCSB A on a store until its throughput stops improving and its JIT compilers are nearly idle.
+//! Runs a row on a store until its throughput stops improving and its JIT compilers are nearly idle.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use anyhow::Result;
 use dynamo_bench::process_cpu;
 use dynamo_testbed::clock;
 
+use super::bulk;
 use super::contender::Contender;
 use super::rows::Row;
 use crate::callers::{Extent, Traffic};
@@ -23,8 +24,8 @@ const IDLE_COMPILER_SHARE: f64 = 0.1;
 const LIGHT_CLIENTS: u32 = 2;
 
 /// Returns whether the store warmed up within `--warm-up`.
-pub(super) async fn run(store: &mut Contender<'_>) -> Result<bool> {
-    let (options, name, row) = (store.options, store.servers.name, Row::named("ycsb-a"));
+pub(super) async fn run(store: &mut Contender<'_>, row: Row) -> Result<bool> {
+    let (options, name) = (store.options, store.servers.name);
     let (began, mut rates, driver) = (clock::now(), Vec::new(), store.driver(row).await?);
     let mut seed = u64::MAX;
     let mut window = |clients| {
@@ -35,9 +36,9 @@ pub(super) async fn run(store: &mut Contender<'_>) -> Result<bool> {
     while !is_warm && clock::now() - began < options.warm_up {
         let (step_began, before) = (clock::now(), compiler_cpu(&store.servers)?);
         if store.servers.kind == Kind::Cassandra {
-            store.play(&driver, window(LIGHT_CLIENTS)).await?;
+            bulk::play(store, row, &driver, window(LIGHT_CLIENTS)).await?;
         }
-        let rate = store.play(&driver, window(options.clients)).await?.throughput();
+        let rate = bulk::play(store, row, &driver, window(options.clients)).await?.throughput();
         let compiling = compiler_cpu(&store.servers)?.saturating_sub(before);
         let share = compiling.div_duration_f64(clock::now() - step_began);
         println!("warm-up: {name:<9} {rate:>6.0}/s, JIT {:.0} % CPU", share * 100.0);

@@ -27,6 +27,10 @@ default_compaction:
   class_name: UnifiedCompactionStrategy
   parameters: {scaling_parameters: T4, max_sstables_to_compact: 64}
 
+# As by default, Cassandra leaves the caching of its files to the operating system.
+row_cache_size: 0MiB
+file_cache_enabled: false
+
 # These settings shorten the recovery after a pause: hints reach their files sooner, and are delivered faster.
 hints_flush_period: 1s
 hinted_handoff_throttle: 100MiB
