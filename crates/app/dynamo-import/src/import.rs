@@ -32,6 +32,7 @@ struct Import<'a> {
     destination: Destination,
     /// The expiry that the bucket gives to new values.
     expiry: Option<Duration>,
+    reconciliation: Reconciliation,
     blind: bool,
     /// Whether to [`create`] each key before reading it. This ends with the first key that cannot be created.
     expects_absent_keys: Arc<AtomicBool>,
@@ -61,10 +62,11 @@ pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u
     let metadata = Metadata::discover(client, blind.then_some(1), SHORT_PATIENCE).await?;
     let n = metadata.cluster.replication;
     let settings = metadata.settings(&bucket).await?.settings;
-    let BucketSettings { r, w, expiry, .. } = settings;
+    let BucketSettings { r, w, expiry, reconciliation, .. } = settings;
     let mut import = Import {
         metadata: &metadata,
         expiry,
+        reconciliation,
         destination: Destination {
             client: client.clone(),
             bucket: bucket.clone(),
@@ -89,6 +91,7 @@ pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u
         import.absent = AbsentKeys::of(&import.destination).await;
     }
     let read = job::run(source, &bucket, concurrency, &mut import).await;
+    let keeps_siblings = import.reconciliation == Reconciliation::Siblings;
     let Import { progress, repeated, with_siblings, unchanged, expired, skipped, failed, .. } =
         import;
     progress.finish();
@@ -98,21 +101,15 @@ pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u
     if progress.done() + skipped + failed == 0 {
         reporter::note(&format!("warning: {name} holds no objects"));
     }
-    let keeps_siblings = async || {
-        anyhow::Ok(
-            metadata.settings(&bucket).await?.settings.reconciliation == Reconciliation::Siblings,
-        )
-    };
     if repeated > 0 {
-        let all_stay =
-            blind && !bucket.is_typed() && !bucket.is_linearizable() && keeps_siblings().await?;
+        let all_stay = blind && !bucket.is_typed() && !bucket.is_linearizable() && keeps_siblings;
         let effect = if all_stay { "with --blind all values stay" } else { "the last one counts" };
         reporter::note(&format!(
             "warning: {} an earlier key; {effect}",
             counted_as(repeated, "object repeats", "objects repeat")
         ));
     }
-    if with_siblings > 0 && !keeps_siblings().await? {
+    if with_siblings > 0 && !keeps_siblings {
         reporter::note(&format!(
             "warning: {} siblings, but a get in {bucket} returns only one; \
              see `dynamo bucket set --reconciliation siblings`",
@@ -173,7 +170,8 @@ impl Jobs for Import<'_> {
         let fitted = saved.fit_for(bucket, n);
         let before = self.metadata.settings(bucket).await?;
         let restored = bucket_settings::restore(client, &before, &fitted, &self.progress).await;
-        let BucketSettings { r, w, expiry, .. } = fitted.settings;
+        let BucketSettings { r, w, expiry, reconciliation, .. } = fitted.settings;
+        self.reconciliation = reconciliation;
         self.absent.take_if(|_| !may_skip_reads(bucket, fitted.settings, n));
         self.destination.r = read_quorum(r, n, self.blind);
         (self.destination.w, self.expiry) = (named_w(w, n), expiry);
