@@ -7,7 +7,7 @@ use dynamo_testbed::clock;
 
 use super::contender::{Contender, Link, START_WITHIN, bucket};
 use super::health;
-use super::rows::Row;
+use super::rows::{Keys, Row};
 use crate::callers::{Extent, Traffic};
 use crate::store::dynamo::Native;
 use crate::store::{Driver, lock};
@@ -21,8 +21,8 @@ pub(super) async fn play(
     traffic: Traffic,
 ) -> Result<Tally> {
     let all = Traffic { records: traffic.records + store.options.bulk_records, ..traffic };
-    match (row.id, traffic.extent) {
-        ("scan", Extent::For(time)) => {
+    match (row.keys, traffic.extent) {
+        (Keys::Scanned, Extent::For(time)) => {
             let (link, began, mut tally) = (store.link().await?, clock::now(), Tally::default());
             while tally.succeeded == 0 || tally.elapsed < time {
                 scan(&link, all).await?;
@@ -32,7 +32,7 @@ pub(super) async fn play(
             }
             Ok(tally)
         }
-        ("uncached-get", _) => store.play(driver, all).await,
+        (Keys::All, _) => store.play(driver, all).await,
         _ => store.play(driver, traffic).await,
     }
 }

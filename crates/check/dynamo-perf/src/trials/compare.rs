@@ -16,7 +16,7 @@ use dynamo_testbed::process::Signal;
 
 use super::contender::{Contender, QUIET_CPU_SHARE};
 use super::options::{Options, Other};
-use super::rows::{Interface, Pace, Row};
+use super::rows::{Interface, Keys, Pace, Row};
 use super::summary::{FAILED, Figure, Summary};
 use super::{bulk, cassandra, health, turns, warm_up};
 use crate::callers::{Extent, Traffic};
@@ -41,7 +41,7 @@ pub(super) async fn run(options: &Options, directory: &Path) -> Result<()> {
     let mut order = turns::order(options.rounds, options.rows.len(), sides.len());
     // The fixed-rate rows run last. Their rate depends on all rounds of YCSB A, and a pause could
     // change how a store ranks its replicas in the other rows. `load` runs first, because it writes the data.
-    let stage = |row: Row| (row.has_fixed_rate(), row.id != "load");
+    let stage = |row: Row| (row.has_fixed_rate(), row.keys != Keys::New);
     order.sort_by_key(|(_, row, _)| stage(options.rows[*row]));
     for (round, row, measured) in order {
         take_turn(&mut sides, &mut summary, measured, round, options.rows[row]).await?;
@@ -154,7 +154,7 @@ async fn take_turn(
         }
         let (side, is_disturbed) = (&mut sides[measured], resting >= QUIET_CPU_SHARE);
         // A repeated load would overwrite its keys instead of adding them.
-        if !is_disturbed || attempt == ATTEMPTS_MAX || row.id == "load" {
+        if !is_disturbed || attempt == ATTEMPTS_MAX || row.keys == Keys::New {
             side.doubtful_turns += u32::from(is_disturbed || !is_settled);
             let served = options.rows.iter().filter(|it| side.store.row(**it) == row);
             for name in BTreeSet::from_iter(served.map(|row| row.name)) {
@@ -168,7 +168,7 @@ async fn take_turn(
             side.store.settle().await?;
         }
     }
-    if row.id == "load" && round == options.rounds {
+    if row.keys == Keys::New && round == options.rounds {
         sides[measured].prepare_reads().await?;
     }
     Ok(())
@@ -235,7 +235,7 @@ impl<'a> Side<'a> {
     /// Flushes the loaded data, and warms up the code that reads files, which YCSB A has hardly run.
     async fn prepare_reads(&mut self) -> Result<()> {
         bulk::flush(&mut self.store).await?;
-        for row in self.store.options.rows.iter().filter(|row| row.id != "load") {
+        for row in self.store.options.rows.iter().filter(|row| row.keys != Keys::New) {
             self.is_cold |= !warm_up::run(&mut self.store, *row).await?;
         }
         self.doubtful_turns += u32::from(!self.store.settle().await?);
@@ -282,7 +282,7 @@ impl<'a> Side<'a> {
         // The CPU time spans from one quiet moment to the next, so it includes the warm-up.
         let (before, own_before) = (store.servers.usage()?, own_cpu()?);
         let (mut warm, mut measured) = (Tally::default(), traffic(options.duration, 1));
-        if row.id == "load" {
+        if row.keys == Keys::New {
             let added =
                 |rounds| options.bulk_records * u64::from(rounds) / u64::from(options.rounds);
             let (first, records) =

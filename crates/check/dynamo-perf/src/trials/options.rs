@@ -12,7 +12,7 @@ use dynamo_bench::arguments::Distribution;
 use dynamo_testbed::NodeProgram;
 
 use super::cassandra;
-use super::rows::{Interface, Pace, Row};
+use super::rows::{Interface, Keys, Pace, Row};
 use crate::callers::{Extent, Operations, Traffic};
 use crate::servers::Kind;
 
@@ -324,7 +324,7 @@ impl Options {
         if self.is_bulk() {
             // The small caches would distort the other rows.
             ensure!(
-                row.is_bulk() && self.rows[0].id == "load" && self.is_beside(Other::Cassandra),
+                row.is_bulk() && self.rows[0].keys == Keys::New && self.is_beside(Other::Cassandra),
                 "`load`, `uncached-get` and `scan` need --beside cassandra, `load` first, and no other rows"
             );
             return Ok(());

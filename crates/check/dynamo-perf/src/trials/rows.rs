@@ -37,9 +37,9 @@ const ROWS: [Row; 24] = [
     row("ycsb-c", "YCSB C", Native, Operations::Mix(Mix::C), Full),
     row("fixed-rate", "fixed rate", Native, Operations::Mix(Mix::A), Fixed),
     row("paused", "fixed rate, node paused", Native, Operations::Mix(Mix::A), Paused),
-    row("load", "bulk load", Native, PUT, Full),
-    row("uncached-get", "get, uncached", Native, GET, Full),
-    row("scan", "full scan", Native, GET, Full),
+    Row { keys: Keys::New, ..row("load", "bulk load", Native, PUT, Full) },
+    Row { keys: Keys::All, ..row("uncached-get", "get, uncached", Native, GET, Full) },
+    Row { keys: Keys::Scanned, ..row("scan", "full scan", Native, GET, Full) },
 ];
 
 /// A load of a comparison.
@@ -52,6 +52,20 @@ pub(super) struct Row {
     pub(super) interface: Interface,
     pub(super) operations: Operations,
     pub(super) pace: Pace,
+    pub(super) keys: Keys,
+}
+
+/// The keys that a row uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Keys {
+    /// The `--records` keys that are written before the first round.
+    Prepared,
+    /// Each round adds its share of `--bulk-records`.
+    New,
+    /// Both of these, chosen at random.
+    All,
+    /// Both of these, in the store's own order.
+    Scanned,
 }
 
 /// How the operations reach the store.
@@ -88,7 +102,7 @@ const fn row(
     of: Operations,
     at: Pace,
 ) -> Row {
-    Row { id, name, interface: via, operations: of, pace: at }
+    Row { id, name, interface: via, operations: of, pace: at, keys: Keys::Prepared }
 }
 
 impl Row {
@@ -120,7 +134,7 @@ impl Row {
     }
 
     pub(super) fn is_bulk(self) -> bool {
-        matches!(self.id, "load" | "uncached-get" | "scan")
+        self.keys != Keys::Prepared
     }
 
     pub(super) fn is_redis(self) -> bool {
