@@ -48,3 +48,13 @@ pub const LINEARIZABLE_REDIS_DATABASES_FROM: u32 = 100;
 /// Bytes of a value in a linearizable bucket. Replicas write it twice, and the other requests of its
 /// partition wait for the vote on it.
 pub const LINEARIZABLE_VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// Keys in one commit or snapshot. The leader reads them all for one batch, and each may have 1 MiB.
+pub const TRANSACTION_KEYS_MAX: usize = 32;
+/// Bytes of all values of a commit. They share one Paxos entry, like the largest single value.
+pub const COMMIT_BYTES_MAX: usize = LINEARIZABLE_VALUE_BYTES_MAX;
+/// Bytes of all values of a snapshot. It cannot have pages, so this bounds its reply.
+pub const SNAPSHOT_BYTES_MAX: usize = 4 << 20;
+/// The partitions that a cluster needs for grouped buckets. With fewer, a group would fill only a small
+/// part of one leaf of its hash tree, and anti-entropy could not split it finely enough.
+pub const GROUPED_PARTITIONS_MIN: u32 = 16;

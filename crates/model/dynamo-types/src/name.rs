@@ -13,6 +13,7 @@ use crate::limits::{
 
 const TYPED_PREFIX: &[u8] = b"@";
 const LINEARIZABLE_PREFIX: &[u8] = b":";
+const GROUPED_PREFIX: &[u8] = b"+";
 const REDIS_PREFIX: &str = "@redis-";
 const LINEARIZABLE_REDIS_PREFIX: &str = "@:redis-";
 /// The second colon keeps this name apart from all that users can choose.
@@ -20,7 +21,7 @@ const LEDGERS: &[u8] = b"::ledgers";
 
 /// A bucket's name: 1 to 64 bytes of `[A-Za-z0-9._-]`. The name of a typed bucket, which holds
 /// values that merge, has an `@` in front. That of a linearizable bucket has a `:` there, or `@:` if
-/// it is typed too.
+/// it is typed too. A `+` after these prefixes makes the bucket [grouped](Bucket::is_grouped).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bucket(Bytes);
 
@@ -83,14 +84,16 @@ impl Bucket {
         Self::checked(name, prefix)
     }
 
-    /// Checks the name of a bucket of any sort: `carts`, `@carts`, `:locks` or `@:locks`.
+    /// Checks the name of a bucket of any sort: `carts`, `@carts`, `:locks` or `@:locks`, or one of
+    /// their grouped forms `+carts`, `@+carts`, `:+locks` and `@:+locks`.
     ///
     /// # Errors
     /// Names the first rule that the name breaks.
     pub fn parse(name: impl Into<Bytes>) -> Result<Self, BucketError> {
         let name = name.into();
         let typed = usize::from(name.starts_with(TYPED_PREFIX));
-        let prefix = typed + usize::from(name[typed..].starts_with(LINEARIZABLE_PREFIX));
+        let kind = typed + usize::from(name[typed..].starts_with(LINEARIZABLE_PREFIX));
+        let prefix = kind + usize::from(name[kind..].starts_with(GROUPED_PREFIX));
         Self::checked(name, prefix)
     }
 
@@ -140,6 +143,13 @@ impl Bucket {
             BucketKind::Linearizable | BucketKind::LinearizableTyped | BucketKind::Ledgers => true,
             BucketKind::Plain | BucketKind::Typed => false,
         }
+    }
+
+    /// Whether all keys of one [group](Key::group) lie in the same partition.
+    #[must_use]
+    #[inline]
+    pub fn is_grouped(&self) -> bool {
+        matches!(self.0[..], [b'+', ..] | [b'@' | b':', b'+', ..] | [b'@', b':', b'+', ..])
     }
 
     /// The bucket that Redis clients choose with `SELECT`: `@redis-0` to `@redis-15` for the databases
@@ -245,6 +255,13 @@ impl Key {
         }
     }
 
+    /// The part before the first `/`, or the whole key. It decides the key's partition in a
+    /// [grouped](Bucket::is_grouped) bucket. Keys that begin with `/` form the empty group.
+    #[must_use]
+    pub fn group(&self) -> &[u8] {
+        self.0.split(|byte| *byte == b'/').next().unwrap_or_default()
+    }
+
     /// The key's bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &Bytes {
@@ -315,6 +332,27 @@ mod tests {
         }
         assert!(Bucket::new(":a").is_err() && Bucket::plain_or_typed("@:a").is_err());
         assert_eq!(Bucket::decode("::ledgers".into()), Ok(Bucket::ledgers()));
+    }
+
+    #[test]
+    fn a_plus_after_the_other_prefixes_makes_a_bucket_grouped() {
+        for prefix in ["", "@", ":", "@:"] {
+            let [plain, grouped] =
+                ["a", "+a"].map(|name| Bucket::parse(format!("{prefix}{name}")).unwrap());
+            assert!(grouped.is_grouped() && !plain.is_grouped());
+            assert_eq!(grouped.kind(), plain.kind());
+        }
+        for name in ["+", ":+", "++a", "+:a", "+@a", "@+:a", "a+"] {
+            assert!(Bucket::parse(name).is_err(), "{name}");
+        }
+        assert!(Bucket::new("+a").is_err() && Bucket::plain_or_typed("@+a").is_err());
+    }
+
+    #[test]
+    fn a_group_ends_at_the_first_slash() {
+        for (key, group) in [("a", "a"), ("a/", "a"), ("a/b/c", "a"), ("/a", "")] {
+            assert_eq!(Key::new(key).unwrap().group(), group.as_bytes());
+        }
     }
 
     #[test]

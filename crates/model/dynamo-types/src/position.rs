@@ -1,11 +1,15 @@
 //! Positions on the 128-bit ring, and the equal partitions that divide it.
 
 use core::fmt;
+use core::ops::RangeInclusive;
 
 use thiserror::Error;
 
 use crate::hashing::hash_parts;
 use crate::name::{Bucket, Key, ObjectName};
+
+/// The bits in which the positions of one group differ.
+const WITHIN_GROUP: u128 = u128::MAX >> u16::BITS;
 
 /// Where an object lies on the ring: the first 128 bits of the BLAKE3 hash of its name (Paper §4.1,
 /// which uses MD5). The top bits choose the partition and the leaf of a hash tree, so a shorter hash
@@ -16,9 +20,30 @@ pub struct Position(pub u128);
 impl Position {
     /// The position of an object. The hash covers the length of the bucket name first, so `ab/c`
     /// and `a/bc` have different positions.
+    ///
+    /// In a [grouped](Bucket::is_grouped) bucket, the top 16 bits come from the key's group. They
+    /// choose the partition for every partition count, so a group is never split.
     #[must_use]
     pub fn of(bucket: &Bucket, key: &Key) -> Self {
-        let (bucket, key) = (bucket.as_bytes(), key.as_bytes());
+        let own = Self::in_bucket(bucket, key.as_bytes());
+        if !bucket.is_grouped() {
+            return own;
+        }
+        let group = Self::in_bucket(bucket, key.group());
+        Self(group.0 & !WITHIN_GROUP | own.0 & WITHIN_GROUP)
+    }
+
+    /// The first and the last position that the keys of this [group](Key::group) can have in a grouped
+    /// bucket. Other groups and buckets may have keys between them too.
+    #[must_use]
+    pub fn of_group(bucket: &Bucket, group: &[u8]) -> RangeInclusive<Self> {
+        let Self(position) = Self::in_bucket(bucket, group);
+        Self(position & !WITHIN_GROUP)..=Self(position | WITHIN_GROUP)
+    }
+
+    #[inline]
+    fn in_bucket(bucket: &Bucket, key: &[u8]) -> Self {
+        let bucket = bucket.as_bytes();
         let length = u8::try_from(bucket.len()).expect("bucket names are short");
         Self::of_hash(&hash_parts(None, &[&[length], bucket, key]))
     }
@@ -152,6 +177,21 @@ mod tests {
             Position::of(&Bucket::new(bucket).unwrap(), &Key::new(key).unwrap())
         };
         assert_ne!(position("ab", "c"), position("a", "bc"));
+    }
+
+    #[test]
+    fn a_group_lies_in_one_partition_of_the_largest_ring() {
+        let (bucket, q) = (Bucket::parse("+b").unwrap(), PartitionCount::new(65_536).unwrap());
+        let keys = ["a", "a/", "a/b", "a/b/c", "b/a"].map(|key| Key::new(key).unwrap());
+        let [first, same @ .., other] = keys.map(|key| Position::of(&bucket, &key));
+        for position in same {
+            assert_ne!(position, first);
+            assert_eq!(q.partition_of(position), q.partition_of(first));
+            assert!(Position::of_group(&bucket, b"a").contains(&position));
+        }
+        assert_ne!(q.partition_of(other), q.partition_of(first));
+        // Rows are stored by position, so these bits must never change.
+        assert_eq!(same[1], Position(0x6f08_b1e0_0bac_588c_983a_903c_6664_138c));
     }
 
     #[test]
