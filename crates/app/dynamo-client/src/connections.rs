@@ -359,7 +359,9 @@ fn lane_of(request: &Request) -> Lane {
             Content::Tombstone => false,
         },
         Request::Update(update) => update.size() >= LARGE_VALUE_BYTES,
+        Request::Commit(commit) => commit.value_bytes() >= LARGE_VALUE_BYTES,
         Request::Get { .. }
+        | Request::Snapshot(_)
         | Request::Renew { .. }
         | Request::List { .. }
         | Request::Changes(_)
@@ -563,6 +565,8 @@ fn is_of_format_2(request: &Request) -> bool {
         | Request::Activity
         | Request::Time
         | Request::Update(_)
+        | Request::Commit(_)
+        | Request::Snapshot(_)
         | Request::ListFrom { .. }
         | Request::ListObjects { .. }
         | Request::ListRange(_)

@@ -22,6 +22,7 @@ use crate::feed::{FeedPage, FeedRefusal, FeedRequest};
 use crate::listing::{BucketSize, ListedObject};
 use crate::range::{RangePage, RangeRefusal, RangeRequest};
 use crate::revocation::Revocation;
+use crate::transaction::{Commit, Committed, Snapshot};
 
 pub use change::{
     CHANGES_MAX, ClusterChange, LeftOverView, LinkView, PlanView, PlannedNodeView, TRANSFERS_MAX,
@@ -229,6 +230,12 @@ pub enum Request {
         /// Options that replace the bucket's settings.
         options: Options,
     },
+    /// Writes several keys of one group atomically. Only links of [`GROUPS_FROM`](crate::GROUPS_FROM) or
+    /// later carry this request.
+    Commit(Commit),
+    /// Reads several keys of one group at one instant. Only links of [`GROUPS_FROM`](crate::GROUPS_FROM) or
+    /// later carry this request.
+    Snapshot(Snapshot),
 }
 
 /// A put or a delete. [`Mutation::new`] makes one without a context and with the default options.
@@ -404,14 +411,24 @@ pub enum Reply {
         /// The `after` of the next page; `None` at the end of the bucket.
         next: Option<Key>,
     },
+    /// Answers a [`Request::Commit`] whose conditions held.
+    Committed(Committed),
+    /// Answers a [`Request::Commit`] with a condition that does not hold. This attempt has changed nothing.
+    CommitRejected {
+        /// The positions of all operations whose conditions failed, in ascending order.
+        failed: Vec<u32>,
+    },
+    /// Answers [`Request::Snapshot`], with one object for each key, in the order of the request.
+    Snapshot(Vec<ObjectReply>),
 }
 
 impl Reply {
-    /// The size of the values and lists in an object, in a listing, or in the results of an update.
+    /// The size of the values and lists in an object, a snapshot, a listing, or the results of an update.
     #[must_use]
     pub fn value_bytes(&self) -> usize {
         match self.plain() {
-            Self::Object(object) => object.siblings.iter().map(|sibling| sibling.value.len()).sum(),
+            Self::Object(object) => object.value_bytes(),
+            Self::Snapshot(objects) => objects.iter().map(ObjectReply::value_bytes).sum(),
             Self::Updated(updated) => updated.outcomes.iter().map(Outcome::size).sum(),
             Self::Objects { objects, .. } => objects.iter().map(ListedObject::value_bytes).sum(),
             _ => 0,
@@ -428,6 +445,12 @@ pub struct ObjectReply {
     /// Covers every version that the get found, even those that the view hides. Pass it to the next
     /// put.
     pub context: String,
+}
+
+impl ObjectReply {
+    fn value_bytes(&self) -> usize {
+        self.siblings.iter().map(|sibling| sibling.value.len()).sum()
+    }
 }
 
 /// One version of an object.

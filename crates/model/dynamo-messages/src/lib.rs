@@ -34,6 +34,7 @@ pub mod repair;
 pub mod revocation;
 pub mod samples;
 pub mod time_limit;
+pub mod transaction;
 
 pub use attempts::{
     ATTEMPTS_FROM, Attempt, Cancellation, REPLACED_REQUESTS_FROM, REPLACED_REQUESTS_MAX,
@@ -74,3 +75,4 @@ pub use revocation::{REVOCATIONS_FROM, Revocation};
 
 pub use dynamo_datatypes as datatypes;
 pub use time_limit::{ClockReading, TIME_LIMITS_FROM, TimeLimit};
+pub use transaction::{Commit, CommitOperation, Committed, GROUPS_FROM, Snapshot};

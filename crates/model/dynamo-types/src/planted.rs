@@ -36,6 +36,8 @@ pub enum Finder {
     Sessions,
     /// The simulator's seeds in which operators keep changing N while replicas lag.
     Resizing,
+    /// The simulator's seeds whose clients send commits and snapshots.
+    Transactions,
 }
 
 macro_rules! planted_bugs {
@@ -283,6 +285,16 @@ planted_bugs! {
     TombstoneSkipsWatermark = "tombstone_skips_watermark" by Sessions,
     /// A coordinator ignores the time limit of a native client's attempt.
     TimeLimitIgnored = "time_limit_ignored" by Sessions,
+    /// A leader proposes the first write of a commit, and queues the others as requests of their own.
+    CommitIsSplit = "commit_is_split" by Transactions,
+    /// A snapshot is made of separate gets.
+    SnapshotOfSeparateGets = "snapshot_of_separate_gets" by Transactions,
+    /// A transaction reads all but its first key from their records, and misses unpublished versions.
+    TransactionIgnoresUnpublished = "transaction_ignores_unpublished" by Transactions,
+    /// A leader answers a snapshot without the round that confirms its lead.
+    SnapshotWithoutRound = "snapshot_without_round" by Transactions,
+    /// A commit whose outcome is unknown runs again as a new one.
+    UnknownCommitRunsAgain = "unknown_commit_runs_again" by Transactions,
 }
 
 #[cfg(planted_bugs)]

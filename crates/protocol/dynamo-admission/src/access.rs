@@ -2,7 +2,7 @@
 
 use dynamo_datatypes::{self as datatypes, Command, Outcome};
 use dynamo_messages::range::RangeRequest;
-use dynamo_messages::{Mutation, Options, Reply, Request, Update};
+use dynamo_messages::{Commit, Mutation, Options, Reply, Request, Snapshot, Update};
 use dynamo_types::ObjectName;
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_versioning::Content;
@@ -66,6 +66,16 @@ impl<'a> Work<'a> {
                 };
                 let Update { name, options, .. } = update;
                 object(kind, name, options)
+            }
+            // The first key stands for all keys, so its size is that of the whole transaction.
+            // The state machine refuses a transaction without keys.
+            Request::Commit(commit) => {
+                let kind = Kind::Put { bytes: commit.value_bytes() };
+                let Commit { operations, options, .. } = commit;
+                operations.first().map_or(Self::Exempt, |it| object(kind, &it.name, options))
+            }
+            Request::Snapshot(Snapshot { names, options, .. }) => {
+                names.first().map_or(Self::Exempt, |name| object(Kind::Get, name, options))
             }
             // There a renewal writes the value again, as a new version.
             Request::Renew { name, options, .. } if name.bucket.is_linearizable() => {
@@ -154,9 +164,7 @@ fn names_members(command: &Command) -> bool {
 /// The size of the object that a read has found, if its reply shows that.
 pub(crate) fn object_bytes(request: &Request, reply: &Reply) -> Option<usize> {
     match (request.plain(), reply.plain()) {
-        (_, Reply::Object(object)) => {
-            Some(object.siblings.iter().map(|sibling| sibling.value.len()).sum())
-        }
+        (_, Reply::Object(_) | Reply::Snapshot(_)) => Some(reply.value_bytes()),
         (Request::Update(update), Reply::Updated(updated)) => {
             update.commands.iter().zip(&updated.outcomes).filter_map(bytes_shown).max()
         }

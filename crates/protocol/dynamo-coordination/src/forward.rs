@@ -222,6 +222,9 @@ impl Forward {
             | Reply::Renewed { .. }
             | Reply::NotRenewed { .. }
             | Reply::ConditionFailed { .. }
+            | Reply::Committed(_)
+            | Reply::CommitRejected { .. }
+            | Reply::Snapshot(_)
             | Reply::Extended { .. }
             | Reply::Object(_)
             | Reply::Page(_)

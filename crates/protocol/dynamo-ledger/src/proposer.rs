@@ -24,8 +24,9 @@ use crate::round::Round;
 /// value is cheaper to wait for than to carry along.
 const ENTRY_BYTES: usize = 256 << 10;
 
-/// An entry with this many versions takes no further one. Tombstones of the longest keys then take
-/// about 1 MiB, and all versions of one key fit one message.
+/// An entry with this many versions takes no further request. Tombstones of the longest keys then take
+/// about 1 MiB, and all versions of one key fit one message. A transaction may exceed this bound and the
+/// others by its own size, because it needs room only for its first version.
 const VERSIONS_MAX: usize = 1024;
 
 /// An entry with this many versions takes no further value. Values that full disks refuse thus leave
@@ -223,11 +224,12 @@ impl Proposer {
     }
 
     /// Whether the entry takes a value that has only lost members. Full disks publish such a value, so it
-    /// passes the values that wait for them. Those have less than half of the bytes, besides the largest.
+    /// passes the values that wait for them. Those have less than half of the bytes, besides the largest write.
     #[must_use]
     pub fn has_room_for_removal(&self) -> bool {
         let versions = &self.entry().versions;
-        let sizes = || versions.iter().map(Version::bytes);
+        let writes = versions.chunk_by(|a, b| a.sibling().request == b.sibling().request);
+        let sizes = || writes.clone().map(|write| write.iter().map(Version::bytes).sum::<usize>());
         // The last quarter is for tombstones.
         versions.len() < VERSIONS_MAX / 4 * 3
             && sizes().sum::<usize>() - sizes().max().unwrap_or(0) < 2 * ENTRY_BYTES

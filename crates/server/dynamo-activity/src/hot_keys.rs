@@ -58,7 +58,7 @@ impl HotKeys {
         }
         self.samples_this_second += 1;
         let (reads, all) = match request {
-            Request::Get { .. } => (1, 1),
+            Request::Get { .. } | Request::Snapshot(_) => (1, 1),
             // The Redis listener combines the waiting commands for a key into one update.
             Request::Update(update) => {
                 (update.commands.iter().filter(|it| it.is_read()).count(), update.commands.len())

@@ -57,7 +57,8 @@ impl Default for KeyTracker {
 }
 
 impl KeyTracker {
-    /// Counts a request. Returns `None` unless it reads or writes one key.
+    /// Counts a request. Returns `None` unless it reads or writes one key. A commit or a snapshot counts
+    /// for its first key.
     #[inline]
     pub fn begin(&mut self, now: Instant, request: &Request) -> Option<TrackedRequest> {
         let request = request.plain();

@@ -61,9 +61,9 @@ impl Route {
     /// Of native requests, metrics distinguish only reads and writes.
     pub fn of_native(request: &Request) -> Self {
         match request.plain() {
-            Request::Get { .. } => Self::Get,
+            Request::Get { .. } | Request::Snapshot(_) => Self::Get,
             Request::Mutate(Mutation { content: Content::Tombstone, .. }) => Self::Delete,
-            Request::Mutate(_) | Request::Renew { .. } => Self::Put,
+            Request::Mutate(_) | Request::Renew { .. } | Request::Commit(_) => Self::Put,
             Request::Update(update) if update.is_read() => Self::Get,
             Request::Update(_) => Self::Put,
             Request::List { .. }

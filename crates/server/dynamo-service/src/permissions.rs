@@ -45,6 +45,8 @@ operations! {
     Script "Update (script)": Request::Update(update) if update.has_script(),
     Read "Update (reading)": Request::Update(update) if update.is_read(),
     Write "Update": Request::Update(_),
+    Read "Snapshot": Request::Snapshot(_),
+    Write "Commit": Request::Commit(_),
     Read "GetBucket": Request::GetBucket { .. },
     Read "ListBuckets": Request::ListBuckets,
     Read "BucketSizes": Request::BucketSizes { .. },

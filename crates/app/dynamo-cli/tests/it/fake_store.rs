@@ -453,6 +453,7 @@ impl Store {
                 panic!("real nodes serve the tests of whole buckets")
             }
             Request::Renew { .. } => panic!("real nodes serve the tests of renewals"),
+            Request::Commit(_) | Request::Snapshot(_) => panic!("real nodes serve transactions"),
             Request::Changes(request) => self.feeds.page(&request),
             Request::Update(update) => {
                 if update.is_read() {

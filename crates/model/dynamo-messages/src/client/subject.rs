@@ -6,6 +6,7 @@ use dynamo_types::{Bucket, ObjectName};
 use super::{Mutation, Options, Request, Update};
 use crate::feed::FeedRequest;
 use crate::range::RangeRequest;
+use crate::transaction::{Commit, Snapshot};
 
 enum Subject<'a> {
     /// The request reads or writes this object.
@@ -17,7 +18,8 @@ enum Subject<'a> {
 }
 
 impl Request {
-    /// The object or typed value that the request reads or writes, if it has exactly one.
+    /// The object or typed value that the request reads or writes. For a commit or a snapshot this is the
+    /// first object, which routes the request. Listings and other requests have none.
     #[must_use]
     pub fn object(&self) -> Option<&ObjectName> {
         match self.subject() {
@@ -71,6 +73,8 @@ impl Request {
             | Self::Mutate(Mutation { options, .. })
             | Self::Renew { options, .. }
             | Self::Update(Update { options, .. })
+            | Self::Commit(Commit { options, .. })
+            | Self::Snapshot(Snapshot { options, .. })
             | Self::List { options, .. }
             | Self::ListFrom { options, .. }
             | Self::ListObjects { options, .. }
@@ -106,6 +110,12 @@ impl Request {
             | Self::Mutate(Mutation { name, .. })
             | Self::Renew { name, .. }
             | Self::Update(Update { name, .. }) => Subject::Object(name),
+            Self::Commit(Commit { operations, .. }) => {
+                operations.first().map_or(Subject::Keys(None), |it| Subject::Object(&it.name))
+            }
+            Self::Snapshot(Snapshot { names, .. }) => {
+                names.first().map_or(Subject::Keys(None), Subject::Object)
+            }
             Self::Explain { name, .. } => Subject::Keys(Some(&name.bucket)),
             Self::List { bucket, .. }
             | Self::ListFrom { bucket, .. }

@@ -11,7 +11,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use dynamo_types::limits::{
     CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX, KEY_BYTES_MAX,
-    LIST_LIMIT_MAX,
+    LIST_LIMIT_MAX, TRANSACTION_KEYS_MAX,
 };
 use dynamo_types::{
     ActorId, Bucket, BucketSettings, CheckpointName, ClusterId, Durability, Expiry, Format,
@@ -43,13 +43,14 @@ use crate::feed::{
     FeedPage, FeedRefusal, FeedRequest, LOGS_MAX, LogPage, LogPosition, LogQuestion,
 };
 use crate::health::{HealthReport, SUSPECTS_MAX};
-use crate::linearizable::{Vote, Voted};
+use crate::linearizable::{Precondition, Vote, Voted};
 use crate::listing::*;
 use crate::patches::VersionName;
 use crate::peer::*;
 use crate::range::{RangePage, RangeRefusal, RangeRequest, RangeScan, RangeScanReply};
 use crate::revocation::*;
 use crate::samples::{RECENT_PUTS_MAX, RecentPut};
+use crate::transaction::{Commit, CommitOperation, Committed, Snapshot};
 
 /// The kind of [`PeerMessage::ForwardReply`], whose archive is that of its reply.
 pub(super) const FORWARD_REPLY: u8 = 6;
@@ -402,6 +403,8 @@ messages! {
             limit: u32,
             options: Options,
         },
+        121 "commit" => Commit(commit: Commit),
+        122 "snapshot" => Snapshot(snapshot: Snapshot),
     } else |head| {
         Self::Extended { request, extras } => encode_request(head, request, extras),
     }
@@ -416,6 +419,20 @@ structures! {
         retry: bool,
         options: Options,
     }
+    Commit {
+        operations: List<CommitOperation, TRANSACTION_KEYS_MAX>,
+        request: RequestId,
+        retry: bool,
+        options: Options,
+    }
+    CommitOperation {
+        name: ObjectName,
+        content: Option<Content>,
+        expiry: Option<Expiry>,
+        condition: Option<Precondition>,
+        contexts: List<Text<CONTEXT_TEXT_BYTES_MAX>, CONTEXTS_PER_PUT_MAX>,
+    }
+    Snapshot { names: List<ObjectName, TRANSACTION_KEYS_MAX>, options: Options }
     Options { r: Option<u8>, w: Option<u8>, strict: bool, timeout_ms: Option<u32> }
     BucketSettings {
         profile: Profile,
@@ -473,6 +490,9 @@ messages! {
             objects: List<ListedObject, { LIST_LIMIT_MAX as usize }>,
             next: Option<Key>,
         },
+        181 "committed" => Committed(committed: Committed),
+        182 "commit rejected" => CommitRejected { failed: List<u32, TRANSACTION_KEYS_MAX> },
+        183 "snapshot" => Snapshot(objects: List<ObjectReply, TRANSACTION_KEYS_MAX>),
         173 "range refused" => RangeRefused { reason: RangeRefusal, detail: Text<TEXT_BYTES_MAX> },
     } else |head| {
         Self::Extended { reply, extras } => encode_reply(head, reply, extras),
@@ -492,6 +512,7 @@ structures! {
         expires_at: Option<WallTime>,
     }
     Receipt { copies: u8, synced: u8, nodes: u8, zones: u8, hints: u8 }
+    Committed { versions: List<Dot, TRANSACTION_KEYS_MAX>, receipt: Option<Receipt> }
     ListPage { keys: List<Key, { LIST_LIMIT_MAX as usize }>, more: bool }
 
     ClusterView {

@@ -9,6 +9,7 @@
 
 mod key_request;
 mod options;
+mod transaction;
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -28,6 +29,7 @@ use crate::registers::Registers;
 
 pub(crate) use key_request::{Action, Identity, KeyRequest};
 pub(crate) use options::names_quorum;
+pub(crate) use transaction::Transaction;
 
 pub(crate) struct Checks<'a> {
     pub(crate) base: &'a Base,
@@ -37,7 +39,7 @@ pub(crate) struct Checks<'a> {
 }
 
 impl Checks<'_> {
-    /// Checks a get, put, delete, renewal or update, and opens its contexts.
+    /// Checks a get, put, delete, renewal, update, commit or snapshot, and opens its contexts.
     pub(crate) fn check_key_request(
         &self,
         request: Request,
@@ -64,6 +66,8 @@ impl Checks<'_> {
                 let first = KeyRequest::new(name, Action::Update { commands, atomic }, options);
                 KeyRequest { id: Some(request), is_retry: retry, ..first }
             }
+            Request::Commit(commit) => return self.check_commit(commit),
+            Request::Snapshot(snapshot) => return transaction::check_snapshot(snapshot),
             Request::Extended { .. }
             | Request::List { .. }
             | Request::ListFrom { .. }
@@ -116,6 +120,7 @@ impl Checks<'_> {
         match (action, value_limit) {
             // `Update::check` has looked at the commands, and at their bucket.
             (Action::Update { .. }, _) | (Action::Get | Action::Delete, Some(_)) => Ok(()),
+            (Action::Transaction(_), _) => unreachable!("its operations are checked one by one"),
             (Action::Renew(expiry), Some(_)) => check_expiry(*expiry),
             (Action::Put { content, expiry }, Some(limit)) => {
                 expiry.map_or(Ok(()), check_expiry)?;

@@ -10,6 +10,7 @@
 //! | `reads` | finds the latest version of each key of a batch |
 //! | `evaluation` | checks the request's condition, and makes its version and its reply |
 //! | `commands` | runs the commands of an update, if need be on the worker |
+//! | `transactions` | evaluates all operations of a commit or a snapshot as one request |
 //! | `rounds` | has a majority vote on the batch, and then store its versions in their records |
 //!
 //! `home` is the state of one partition. `lifetimes` says when a value ends, `full_disks` remembers which
@@ -29,6 +30,7 @@ mod maintenance;
 mod reads;
 mod relay;
 mod rounds;
+mod transactions;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

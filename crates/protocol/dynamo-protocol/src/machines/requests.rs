@@ -149,6 +149,7 @@ impl Requests<'_> {
                     _ => self.begin_write(origin, request, deadline),
                 };
             }
+            Action::Transaction(_) => unreachable!("only linearizable buckets take transactions"),
         };
         let KeyRequest { name, position, options, scope, .. } = request;
         self.queue_get(purpose, Query { name, position, options, scope, deadline }, 0);

@@ -114,7 +114,9 @@ impl Node {
             Request::Get { .. }
             | Request::Mutate(_)
             | Request::Renew { .. }
-            | Request::Update(_) => {
+            | Request::Update(_)
+            | Request::Commit(_)
+            | Request::Snapshot(_) => {
                 let is_linearizable = request.linearizable_bucket().is_some();
                 self.base.counters.linearizable_requests += u64::from(is_linearizable);
                 self.begin_for_key(Origin::Client(client), request, extras)?;
@@ -191,7 +193,7 @@ impl Node {
         Ok(None)
     }
 
-    /// Checks and begins a get, put, delete, renewal or update that has not been forwarded.
+    /// Checks and begins a request for one key, or a transaction, that has not been forwarded.
     fn begin_for_key(
         &mut self,
         origin: Origin,

@@ -144,7 +144,9 @@ fn send(
 ) -> bool {
     let is_object = matches!(
         reply.plain(),
-        Reply::Object(_) | Reply::Updated(Updated { receipt: None, is_repeat: false, .. })
+        Reply::Object(_)
+            | Reply::Snapshot(_)
+            | Reply::Updated(Updated { receipt: None, is_repeat: false, .. })
     );
     let without_room = without_room(&call, &reply);
     let mut problem = None;

@@ -2,12 +2,13 @@
 
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 use dynamo_coordination::put::Copy;
 use dynamo_datatypes::{Budget, Command, CommandError, DecodeError, Kind, Outcome, Recap, State};
 use dynamo_membership::Members;
 use dynamo_messages::{
-    Failure, Invalid, OperationId, PeerMessage, Receipt, Reply, SiblingReply, Updated,
+    Committed, Failure, Invalid, OperationId, PeerMessage, Receipt, Reply, SiblingReply, Updated,
 };
 use dynamo_replica::SHORT_STEPS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
@@ -50,6 +51,8 @@ pub(crate) enum Success {
         expires_at: Option<WallTime>,
     },
     Updated(Updated),
+    /// Holds the versions of the commit's puts.
+    Committed(Vec<Dot>),
 }
 
 impl Success {
@@ -63,6 +66,7 @@ impl Success {
                 updated.receipt = Some(receipt);
                 Reply::Updated(updated)
             }
+            Self::Committed(versions) => Reply::Committed(Committed::new(versions, Some(receipt))),
         }
     }
 }

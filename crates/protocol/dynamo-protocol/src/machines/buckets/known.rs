@@ -104,6 +104,8 @@ fn refusal_after_loss(request: &Request) -> Option<Failure> {
         | Request::Mutate(_)
         | Request::Renew { .. }
         | Request::Update(_)
+        | Request::Commit(_)
+        | Request::Snapshot(_)
         | Request::List { .. }
         | Request::ListFrom { .. }
         | Request::ListObjects { .. }

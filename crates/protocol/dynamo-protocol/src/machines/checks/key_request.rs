@@ -5,6 +5,7 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::slice;
 
 use bytes::Bytes;
 use dynamo_datatypes::Command;
@@ -17,7 +18,9 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Expiry, Format, ObjectName, Position, QuorumScope, RequestId, WallTime};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Hlc};
 
-/// A get, put, delete, renewal or update, in any kind of bucket.
+use super::Transaction;
+
+/// A get, put, delete, renewal or update in any kind of bucket, or a transaction under the name of its first key.
 #[derive(Debug, Clone)]
 pub(crate) struct KeyRequest {
     pub(crate) name: ObjectName,
@@ -64,6 +67,7 @@ pub(crate) enum Action {
         commands: Vec<Command>,
         atomic: bool,
     },
+    Transaction(Transaction),
 }
 
 /// What all attempts at one write have in common. Another write with the same id has another digest.
@@ -95,12 +99,19 @@ impl KeyRequest {
         }
     }
 
-    /// Whether the request may change its key.
+    /// The request for each of the keys: the operations of a transaction, or else the request itself.
+    pub(crate) fn operations(&self) -> &[Self] {
+        let Action::Transaction(transaction) = &self.action else { return slice::from_ref(self) };
+        &transaction.operations
+    }
+
+    /// Whether the request may change a key.
     pub(crate) fn is_write(&self) -> bool {
         match &self.action {
             Action::Get => false,
             Action::Put { .. } | Action::Delete | Action::Renew(_) => true,
             Action::Update { commands, .. } => !commands.iter().all(Command::is_read),
+            Action::Transaction(it) => it.operations.iter().any(Self::is_write),
         }
     }
 
@@ -110,37 +121,39 @@ impl KeyRequest {
         commands.iter().map(Command::size).sum()
     }
 
-    /// The length of a put's value. The size of an update's result is not known yet.
+    /// The length of a put's value, or of a commit's values. The size of an update's result is not known yet.
     pub(crate) fn value_bytes(&self) -> usize {
         match &self.action {
             Action::Put { content: Content::Value { bytes, .. }, .. } => bytes.len(),
             Action::Put { .. } | Action::Get | Action::Delete => 0,
             Action::Renew(_) | Action::Update { .. } => 0,
+            Action::Transaction(it) => it.operations.iter().map(Self::value_bytes).sum(),
         }
     }
 
     /// `None` unless this is a write with an id. The digest covers the whole value, so only the node that
     /// makes the version asks for it.
     pub(crate) fn identity(&self) -> Option<Identity> {
-        let (request, seen) = (self.id.filter(|_| self.is_write())?, &self.seen.dots);
+        Some(Identity { request: self.id.filter(|_| self.is_write())?, digest: self.digest() })
+    }
+
+    pub(super) fn digest(&self) -> BodyDigest {
+        let seen = &self.seen.dots;
         let body = match &self.action {
-            Action::Get => return None,
             Action::Put { content, expiry } => BodyDigest::of_put(content, *expiry, seen),
-            Action::Delete => BodyDigest::of_put(&Content::Tombstone, None, seen),
+            Action::Get | Action::Delete => BodyDigest::of_put(&Content::Tombstone, None, seen),
             Action::Renew(expiry) => BodyDigest::of_put(&Content::Tombstone, Some(*expiry), seen),
             Action::Update { commands, atomic } => {
                 let content_type = Bytes::from_static(if *atomic { b"atomic" } else { b"" });
                 let body = Content::Value { bytes: Command::encode_all(commands), content_type };
                 BodyDigest::of(&body, None, &DotSet::new())
             }
+            Action::Transaction(transaction) => transaction.digest(),
         };
         if let Some(Attempt::Resent { salt, .. }) = self.attempt {
-            return Some(Identity { request, digest: with_salt(body, salt) });
+            return with_salt(body, salt);
         }
-        Some(Identity {
-            request,
-            digest: self.condition.map_or(body, |it| with_condition(body, it)),
-        })
+        self.condition.map_or(body, |it| with_condition(body, it))
     }
 
     /// The message that hands the request to another node: the reverse of
@@ -153,7 +166,7 @@ impl KeyRequest {
         format: Format,
     ) -> PeerMessage {
         let (name, options, retry) = (self.name.clone(), self.options, self.is_retry);
-        let id = || self.id.expect("a put, a delete and an update have an id");
+        let id = || self.id.expect("a put, a delete, an update and a commit have an id");
         let mutation = |name, content| {
             let contexts = self.contexts.clone();
             Request::Mutate(Mutation { name, content, contexts, request: id(), retry, options })
@@ -179,6 +192,7 @@ impl KeyRequest {
                 (update.retry, update.atomic, update.options) = (retry, *atomic, options);
                 Request::Update(update)
             }
+            Action::Transaction(transaction) => transaction.to_request(id, retry, options),
         };
         if planted(PlantedBug::ForwardDropsExpiry) {
             extras.expiry = None;

@@ -5,9 +5,10 @@ use alloc::format;
 use alloc::vec::Vec;
 
 use dynamo_messages::{
-    Attempt, EXTRAS_FROM, Failure, Invalid, LINEARIZABLE_FROM, Mutation, Options, RENEWALS_FROM,
-    Request, RequestExtras, SCRIPTS_FROM, TYPES_FROM, Update,
+    Attempt, Commit, EXTRAS_FROM, Failure, GROUPS_FROM, Invalid, LINEARIZABLE_FROM, Mutation,
+    Options, RENEWALS_FROM, Request, RequestExtras, SCRIPTS_FROM, Snapshot, TYPES_FROM, Update,
 };
+use dynamo_types::limits::GROUPED_PARTITIONS_MIN;
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Profile, QuorumScope, Reconciliation};
 use dynamo_versioning::Content;
 
@@ -30,6 +31,9 @@ impl Checks<'_> {
         }
         if request.typed_bucket().is_some() {
             self.check_typed(request)?;
+        }
+        if request.bucket().is_some_and(Bucket::is_grouped) {
+            self.check_grouped()?;
         }
         let extras = self.checked_extras(request, extras)?;
         if matches!(request, Request::Renew { .. }) {
@@ -84,6 +88,19 @@ impl Checks<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    fn check_grouped(&self) -> Result<(), Failure> {
+        self.membership.require(GROUPS_FROM, "a grouped bucket")?;
+        let count = self.registers.count().get();
+        if count >= GROUPED_PARTITIONS_MIN {
+            return Ok(());
+        }
+        let detail = format!(
+            "a grouped bucket needs at least {GROUPED_PARTITIONS_MIN} partitions, and this cluster has \
+             {count}; use a bucket without `+`, or restore a backup into a cluster with more partitions"
+        );
+        Err(invalid(Invalid::Option, detail))
     }
 
     fn check_typed(&self, request: &Request) -> Result<(), Failure> {
@@ -190,6 +207,8 @@ fn options_for_key(request: &Request) -> Option<&Options> {
         Request::Get { options, .. }
         | Request::Renew { options, .. }
         | Request::Mutate(Mutation { options, .. })
+        | Request::Commit(Commit { options, .. })
+        | Request::Snapshot(Snapshot { options, .. })
         | Request::Update(Update { options, .. }) => Some(options),
         _ => None,
     }

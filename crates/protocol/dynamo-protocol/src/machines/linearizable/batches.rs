@@ -16,7 +16,7 @@ use super::home::{Step, Work};
 use super::reads::{Batch, KeyRead};
 use super::{Linearizable, Task};
 use crate::machines::base::replies::{OVERLOADED, Origin};
-use crate::machines::checks::{Identity, KeyRequest};
+use crate::machines::checks::{Action, Identity, KeyRequest, Transaction};
 
 /// A request at its home.
 #[derive(Debug)]
@@ -105,8 +105,13 @@ impl Linearizable<'_> {
             && let Some(id) = batch.requests.pop_front()
         {
             let Some(mut queued) = self.take_queued(id) else { continue };
-            let key = batch.key(&queued.request.name);
-            match key.and_then(|key| self.run(partition, &mut queued, (key, woken))) {
+            let ran = if let Action::Transaction(transaction) = &queued.request.action {
+                self.run_transaction(partition, (&queued, transaction), &mut batch)
+            } else {
+                let key = batch.key(&queued.request.name);
+                key.and_then(|key| self.run(partition, &mut queued, (key, woken)))
+            };
+            match ran {
                 Ok(Ran::TooLong(trial, _))
                     if trial.is_full && self.base.now.monotonic > queued.begins_by() =>
                 {
@@ -125,6 +130,18 @@ impl Linearizable<'_> {
                     return self.home(partition).park(batch);
                 }
                 Ok(ran) => {
+                    if planted(PlantedBug::SnapshotWithoutRound) {
+                        // Only a batch that has written nothing yet shows a decided state.
+                        if let Action::Transaction(Transaction { is_snapshot: true, .. }) =
+                            queued.request.action
+                            && !self.has_proposed_write(partition)
+                            && let Ran::With(result) = ran
+                        {
+                            self.end(id);
+                            self.answer_decided(queued.origin, result, Receipt::default());
+                            continue;
+                        }
+                    }
                     queued.result = if let Ran::With(result) = ran { Some(result) } else { None };
                     self.home(partition).request_ran(id, queued.result.is_some());
                     self.keep(id, Task::Queued(queued));

@@ -29,7 +29,7 @@ use crate::machines::checks::{Action, Identity, KeyRequest};
 pub(super) struct RequestResult {
     answer: Answer,
     /// The version of the key's value afterwards.
-    version: Option<Dot>,
+    pub(super) version: Option<Dot>,
     /// For a put that names no expiry: the setting that it has taken from its bucket.
     pub(super) expiry_of_bucket: Option<Option<Duration>>,
 }
@@ -42,11 +42,11 @@ enum Answer {
 }
 
 impl RequestResult {
-    fn unchanged(reply: Reply, version: Option<Dot>) -> Self {
+    pub(super) fn unchanged(reply: Reply, version: Option<Dot>) -> Self {
         Self { answer: Answer::Unchanged(reply), version, expiry_of_bucket: None }
     }
 
-    fn written(success: Success, version: Option<Dot>) -> Self {
+    pub(super) fn written(success: Success, version: Option<Dot>) -> Self {
         Self { answer: Answer::Written(success), version, expiry_of_bucket: None }
     }
 
@@ -75,6 +75,19 @@ pub(super) struct Present {
     pub(super) visible: Record,
     pub(super) end: End,
     pub(super) time: HomeTime,
+}
+
+impl Present {
+    /// The version of the key's value.
+    pub(super) fn version(&self) -> Option<Dot> {
+        self.visible.newest().map(|value| value.dot)
+    }
+
+    /// Whether the record needs a tombstone: once a client has seen a value expired, no home with a
+    /// slower clock may show it again.
+    pub(super) fn has_expired(&self, record: &Record) -> bool {
+        self.visible.is_empty() && !record.siblings().iter().all(Sibling::is_tombstone)
+    }
 }
 
 /// The name and the timestamp that a request's version would get.
@@ -116,9 +129,12 @@ impl Linearizable<'_> {
             _ => (self.present(partition, &key.record), next, None),
         };
         let earlier = identity.and_then(|it| self.earlier_attempt(request, it, key));
-        let current = present.visible.newest().map(|value| value.dot);
+        let current = present.version();
         let (result, change) = match (earlier, &request.action) {
-            (Some(known), _) => (self.repeat(request, known?, &key.record, &present)?, None),
+            (Some(known), _) => {
+                self.base.counters.retries_recognised += u64::from(known.is_ok());
+                (self.repeat(request, known?, &key.record, &present)?, None)
+            }
             _ if !condition_holds(request, current) => {
                 (RequestResult::unchanged(Reply::ConditionFailed { current }, None), None)
             }
@@ -137,37 +153,56 @@ impl Linearizable<'_> {
             (None, _) => self.evaluate(request, &present, next),
         };
 
-        // Once a client has seen a value expired, no home with a slower clock may show it again.
-        let has_expired =
-            present.visible.is_empty() && !key.record.siblings().iter().all(Sibling::is_tombstone);
         if result.has_written() {
             self.check_zones(partition, |node| self.base.is_reachable(node))?;
         }
         let identity = identity.filter(|_| change.is_some());
-        let Some((content, End { expires_at, lifetime })) =
-            change.or(has_expired.then_some(DELETION))
-        else {
+        let Some(change) = change.or(present.has_expired(&key.record).then_some(DELETION)) else {
             return Ok(Ran::With(result));
         };
+        let identity =
+            identity.map(|it| Identity { digest: self.digest_of(request, it, &result), ..it });
+        let identity = identity.unwrap_or_else(|| self.own_identity());
+        if !self.has_room(partition, request, &change)? {
+            return Ok(Ran::WithoutRoom);
+        }
+        self.write(partition, (&request.name, key), change, (next, identity));
+        Ok(Ran::With(result))
+    }
 
-        let (id, digest) = match identity {
-            Some(identity) => (identity.request, self.digest_of(request, identity, &result)),
-            None => (self.base.new_request_id(), BodyDigest(0)),
-        };
-        let adds_data = content != Content::Tombstone && adds_data(&request.action);
+    /// The identity of a version that no client can retry.
+    pub(super) fn own_identity(&mut self) -> Identity {
+        Identity { request: self.base.new_request_id(), digest: BodyDigest(0) }
+    }
+
+    /// Whether the entry takes this change now. Fails if full disks could not publish it.
+    pub(super) fn has_room(
+        &mut self,
+        partition: PartitionId,
+        request: &KeyRequest,
+        (content, _): &Change,
+    ) -> Result<bool, Failure> {
+        let adds_data = *content != Content::Tombstone && adds_data(&request.action);
         if adds_data && self.lacks_space(partition) {
             return Err(Failure::StorageFull);
         }
         let proposer = self.home(partition).proposer();
-        if !(proposer.has_room_for(&content) || !adds_data && proposer.has_room_for_removal()) {
-            return Ok(Ran::WithoutRoom);
-        }
-        let sibling =
-            Sibling { dot: next.dot, hlc: next.hlc, content, expires_at, request: id, digest };
-        key.record = proposer.write_with_lifetime(&request.name, sibling, lifetime, &key.record);
+        Ok(proposer.has_room_for(content) || !adds_data && proposer.has_room_for_removal())
+    }
+
+    /// Adds a version to the home's entry, and shows it to the later requests of the batch.
+    pub(super) fn write(
+        &mut self,
+        partition: PartitionId,
+        (name, key): (&ObjectName, &mut KeyState),
+        (content, End { expires_at, lifetime }): Change,
+        (Next { dot, hlc }, Identity { request, digest }): (Next, Identity),
+    ) {
+        let sibling = Sibling { dot, hlc, content, expires_at, request, digest };
+        let proposer = self.home(partition).proposer();
+        key.record = proposer.write_with_lifetime(name, sibling, lifetime, &key.record);
         self.base.replica.sightings.note(self.base.now.monotonic, &key.record);
-        key.known.push(KnownRequest { request: id, digest, dot: next.dot });
-        Ok(Ran::With(result))
+        key.known.push(KnownRequest { request, digest, dot });
     }
 
     /// The digest of a request's version. That of an update also holds its outcomes.
@@ -187,7 +222,7 @@ impl Linearizable<'_> {
         }
     }
 
-    fn present(&mut self, partition: PartitionId, record: &Record) -> Present {
+    pub(super) fn present(&mut self, partition: PartitionId, record: &Record) -> Present {
         let time = HomeTime::new(self.time.cluster_time(), self.membership.format());
         let (now, sightings) = (self.base.now.monotonic, &mut self.base.replica.sightings);
         let unexpired = latest(record).filter(|latest| record.is_alive(latest, time.likely()));
@@ -219,31 +254,17 @@ impl Linearizable<'_> {
     }
 
     /// The result of a request that has no commands, and the version that it needs.
-    fn evaluate(
+    pub(super) fn evaluate(
         &self,
         request: &KeyRequest,
         present: &Present,
         next: Next,
     ) -> (RequestResult, Option<Change>) {
         let &Present { ref visible, end, time } = present;
-        let value = visible.newest();
-        let current = value.map(|value| value.dot);
         match &request.action {
             Action::Get => {
-                let shown = |reply| SiblingReply { expires_at: time.shown(end), ..reply };
-                let siblings = value
-                    .and_then(|value| sibling_reply(visible, value))
-                    .map(shown)
-                    .into_iter()
-                    .collect();
-                let context = self.context_of(&request.name, current);
-                (
-                    RequestResult::unchanged(
-                        Reply::Object(ObjectReply { siblings, context }),
-                        current,
-                    ),
-                    None,
-                )
+                let object = self.object_reply(&request.name, present);
+                (RequestResult::unchanged(Reply::Object(object), present.version()), None)
             }
             // Even the delete of an absent key makes a version, so that its retry is recognised.
             Action::Delete => (self.stored(request, None), Some(DELETION)),
@@ -256,7 +277,7 @@ impl Linearizable<'_> {
                 (result, Some((content.clone(), end)))
             }
             Action::Renew(expiry) => {
-                let Some(value) = value else {
+                let Some(value) = visible.newest() else {
                     return (RequestResult::unchanged(Reply::NotRenewed { values: 0 }, None), None);
                 };
                 let renewed = time.of_renewal(end, *expiry);
@@ -268,12 +289,22 @@ impl Linearizable<'_> {
                     change,
                 )
             }
-            Action::Update { .. } => unreachable!("the caller runs commands"),
+            Action::Update { .. } | Action::Transaction(_) => {
+                unreachable!("the caller runs commands and transactions")
+            }
         }
     }
 
+    pub(super) fn object_reply(&self, name: &ObjectName, present: &Present) -> ObjectReply {
+        let &Present { ref visible, end, time } = present;
+        let value = visible.newest().and_then(|value| sibling_reply(visible, value));
+        let shown = value.map(|reply| SiblingReply { expires_at: time.shown(end), ..reply });
+        let context = self.context_of(name, present.version());
+        ObjectReply { siblings: shown.into_iter().collect(), context }
+    }
+
     /// The version and the outcomes of an earlier attempt, or a failure if another write has used its id.
-    fn earlier_attempt(
+    pub(super) fn earlier_attempt(
         &self,
         request: &KeyRequest,
         identity: Identity,
@@ -293,14 +324,13 @@ impl Linearizable<'_> {
     }
 
     /// The result of a write that an earlier attempt has made.
-    fn repeat(
-        &mut self,
+    pub(super) fn repeat(
+        &self,
         request: &KeyRequest,
         (known, recap): (KnownRequest, Recap),
         record: &Record,
         present: &Present,
     ) -> Result<RequestResult, Failure> {
-        self.base.counters.retries_recognised += 1;
         let own = record.sibling(known.dot);
         let unknown = Failure::OutcomeUnknown { reached: 0, needed: self.shown_majority() };
         Ok(match &request.action {
@@ -333,7 +363,7 @@ impl Linearizable<'_> {
                 let expires_at = present.time.shown(present.end);
                 RequestResult::written(Success::Renewed { version, expires_at }, Some(version))
             }
-            Action::Get => unreachable!("a get has no identity"),
+            Action::Get | Action::Transaction(_) => unreachable!("only a write of one key repeats"),
         })
     }
 
@@ -352,7 +382,7 @@ impl Linearizable<'_> {
 
 /// Whether the key's present version is the one that the request demands. A put replaces nothing that its
 /// contexts have not seen, so they are a condition too.
-fn condition_holds(request: &KeyRequest, current: Option<Dot>) -> bool {
+pub(super) fn condition_holds(request: &KeyRequest, current: Option<Dot>) -> bool {
     let seen = &request.seen.dots;
     request.condition.is_none_or(|condition| condition.holds(current))
         && (request.contexts.is_empty()
@@ -363,7 +393,7 @@ fn condition_holds(request: &KeyRequest, current: Option<Dot>) -> bool {
 fn adds_data(action: &Action) -> bool {
     match action {
         Action::Get | Action::Delete => false,
-        Action::Put { .. } | Action::Renew(_) => true,
+        Action::Put { .. } | Action::Renew(_) | Action::Transaction(_) => true,
         Action::Update { commands, .. } => {
             !commands.iter().all(|one| one.is_read() || one.is_removal())
         }

@@ -102,6 +102,11 @@ impl Home {
         &mut self.proposer
     }
 
+    /// The decided versions that are not published yet, oldest first.
+    pub(super) fn unpublished(&self) -> &[Version] {
+        self.proposer.unpublished()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.queue.len() + self.postponed.len() >= QUEUE_MAX
     }

@@ -12,9 +12,12 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
+use dynamo_ledger::Version;
 use dynamo_messages::{Failure, KnownRequest, OperationId, PiecePlace, ReadOutcome, ReplicaRead};
+use dynamo_types::limits::TRANSACTION_KEYS_MAX;
+use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, ObjectName, PartitionId, Position, RequestId};
-use dynamo_versioning::Record;
+use dynamo_versioning::{Record, Sibling};
 
 use super::{Linearizable, Task};
 use crate::machines::holder::OwnAnswer;
@@ -23,7 +26,7 @@ use crate::machines::holder::OwnAnswer;
 const REQUESTS_MAX: usize = 256;
 
 /// The reads of one batch. Each may bring a value of 1 MiB.
-const READS_MAX: usize = 32;
+const READS_MAX: usize = TRANSACTION_KEYS_MAX;
 
 /// A batch ends once its requests have met values of so many bytes. Its entry holds a copy of each
 /// that they change.
@@ -68,6 +71,11 @@ impl Batch {
         let key = self.keys.get_mut(name).expect("a batch reads the keys of all its requests");
         self.value_bytes += key.record.value_bytes();
         key.failure.clone().map_or(Ok(key), Err)
+    }
+
+    /// The state of a key that the running request has already got from [`key`](Self::key).
+    pub(super) fn known(&mut self, name: &ObjectName) -> &mut KeyState {
+        self.keys.get_mut(name).expect("a batch reads the keys of all its requests")
     }
 
     pub(super) fn add(&mut self, KeyFound { read, record, known }: KeyFound) {
@@ -115,17 +123,29 @@ impl Linearizable<'_> {
             && let Some(id) = self.home(partition).next_request()
         {
             let Some(Task::Queued(queued)) = self.state.tasks.get(id) else { continue };
-            let (name, position) = (queued.request.name.clone(), queued.request.position);
+            let operations = queued.request.operations();
+            if reads.len() + operations.len() > READS_MAX {
+                self.home(partition).requeue(Vec::from([id]));
+                break;
+            }
             let retried = queued.identity.filter(|_| queued.request.is_retry).map(|it| it.request);
+            let unpublished = self.state.homes[&partition].unpublished();
             batch.requests.push_back(id);
-            let mut needs_read = retried.is_some();
-            batch.keys.entry(name.clone()).or_insert_with(|| {
-                let key = self.unpublished_state(partition, &name);
-                needs_read |= key.record.is_empty();
-                key
-            });
-            if needs_read {
-                reads.push(KeyRead { name, position, retried, trusts_own_row: false, own_until });
+            for operation in operations {
+                let (name, position) = (operation.name.clone(), operation.position);
+                let retried = retried.filter(|_| operation.is_write());
+                let mut needs_read = retried.is_some();
+                batch.keys.entry(name.clone()).or_insert_with(|| {
+                    let mut key = unpublished_state(unpublished, &name);
+                    if planted(PlantedBug::TransactionIgnoresUnpublished) {
+                        key = if name == queued.request.name { key } else { KeyState::default() };
+                    }
+                    needs_read |= key.record.is_empty();
+                    key
+                });
+                let trusts_own_row = false;
+                let read = KeyRead { name, position, retried, trusts_own_row, own_until };
+                reads.extend(needs_read.then_some(read));
             }
         }
         if batch.requests.is_empty() && self.home(partition).due_publications().next().is_none() {
@@ -142,24 +162,6 @@ impl Linearizable<'_> {
         self.home(partition).reads_began(batch);
         self.state.ready.insert(partition);
         reads
-    }
-
-    /// What the entry holds of a key. It must be taken before the reads begin: a version that is published
-    /// meanwhile leaves the entry, and a read may miss it.
-    fn unpublished_state(&mut self, partition: PartitionId, name: &ObjectName) -> KeyState {
-        let mut key = KeyState::default();
-        for version in
-            self.home(partition).proposer().unpublished().iter().filter(|v| v.name() == name)
-        {
-            let sibling = version.sibling();
-            key.known.push(KnownRequest {
-                request: sibling.request,
-                digest: sibling.digest,
-                dot: sibling.dot,
-            });
-            key.record.merge(version.record());
-        }
-        key
     }
 
     /// Compares the home's numbers with its own clock, which disagree after a loss.
@@ -225,4 +227,16 @@ impl Linearizable<'_> {
         self.home(partition).key_found(found);
         self.state.ready.insert(partition);
     }
+}
+
+/// What the entry holds of a key. It must be taken before the reads begin: a version that is published
+/// meanwhile leaves the entry, and a read may miss it.
+fn unpublished_state(unpublished: &[Version], name: &ObjectName) -> KeyState {
+    let mut key = KeyState::default();
+    for version in unpublished.iter().filter(|version| version.name() == name) {
+        let &Sibling { request, digest, dot, .. } = version.sibling();
+        key.known.push(KnownRequest { request, digest, dot });
+        key.record.merge(version.record());
+    }
+    key
 }

@@ -202,7 +202,7 @@ impl Requests<'_> {
         let KeyRequest { name, position, scope, seen: context, .. } = request;
         self.base.counters.puts_coordinated += 1;
         let write = match request.action {
-            Action::Get => unreachable!("a get has no identity"),
+            Action::Get | Action::Transaction(_) => unreachable!("`begin` passes on only writes"),
             Action::Put { content, expiry } => Write::Put { content, expiry },
             Action::Delete => Write::Delete { reads_first: request.contexts.is_empty() },
             Action::Renew(expiry) => Write::Renew { expiry, version: None },
