@@ -14,6 +14,7 @@
 //! - [`causality`]: the true order of the writes. [`evidence`]: all that the checks may look at.
 //! - [`typed`]: the history of a typed value.
 //! - [`linearizability`]: the history of a key in a linearizable bucket, and its check.
+//! - [`transactions`]: the commits and snapshots of a key group, their check, and their clients.
 //! - [`pages`]: the pages of listings, and their check.
 //! - [`single_client`]: the history of a plain key with one client, and its check.
 //! - [`availability`], [`sequential`]: checks for runs with one fault, from requests and replies alone.
@@ -34,6 +35,7 @@ pub mod pages;
 pub mod random;
 pub mod sequential;
 pub mod single_client;
+pub mod transactions;
 pub mod typed;
 pub mod value;
 pub mod workload;
