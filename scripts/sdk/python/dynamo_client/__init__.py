@@ -1,6 +1,6 @@
 """A client for the Dynamo key-value store. Start with `Client` or `AsyncClient`."""
 
-from ._bucket import AsyncBucket, Bucket, Delete, Entry, Put, Version
+from ._bucket import AsyncBucket, Bucket, Check, Delete, Entry, Put, Version
 from ._client import AsyncClient, Client
 from ._cluster import Attempt
 from ._encoding import BYTES, JSON, TEXT, Codec
@@ -50,6 +50,7 @@ __all__ = [
     "Bucket",
     "Changes",
     "ChangesLost",
+    "Check",
     "Client",
     "Codec",
     "ConditionFailed",

@@ -25,6 +25,7 @@ class Operation:
     key: str
     json: bytes
     is_repeatable: bool
+    is_write: bool
     is_in_doubt: bool = False
     result: dict[str, Any] | DynamoError = field(
         default_factory=lambda: Unavailable("not sent, because the cluster was unavailable for an earlier batch")
@@ -40,14 +41,17 @@ class Operation:
         if fault := _fault(given):
             raise ValueError(f"the entry {key!r} is invalid: {fault}")
         name = to_json(key)
-        return Operation(
-            from_json(name), JSON.encode({**given, "key": name}), not is_linearizable or "if_match" in given
-        )
+        is_repeatable = not is_linearizable or "if_match" in given
+        return Operation(from_json(name), JSON.encode({**given, "key": name}), is_repeatable, given["op"] != "check")
 
     def fail(self, error: DynamoError) -> None:
         if self.is_in_doubt and not isinstance(error, OutcomeUnknown):
             error = to_error(str(error), error.code, in_doubt=True, is_temporary=False)
         self.result = error
+
+
+def body_of(operations: list[Operation]) -> bytes:
+    return b'{"operations":[%s]}' % b",".join(it.json for it in operations)
 
 
 def write_all(
@@ -98,7 +102,7 @@ def _write(cluster: Cluster, request: Request, pending: list[Operation]) -> Step
     backoff = Backoff(cluster.retry_for)
     while True:
         request.kind = "repeatable write" if all(it.is_repeatable for it in pending) else "one-time write"
-        request.body = b'{"operations":[%s]}' % b",".join(it.json for it in pending)
+        request.body = body_of(pending)
         earlier = request.in_doubt
         try:
             results = (yield from cluster.send(request)).json["results"]

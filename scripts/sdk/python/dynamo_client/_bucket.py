@@ -3,14 +3,27 @@
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable, Mapping
 from copy import deepcopy
-from dataclasses import KW_ONLY, dataclass, field
+from dataclasses import KW_ONLY, dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
 from typing import Any, Generic, Literal, TypeVar
 
 from ._batch import Operation, write_all
 from ._cluster import Backoff, Cluster, Kind, Query, Request
-from ._encoding import Codec, Duration, Key, check, from_json, milliseconds, seconds, to_bytes, to_datetime, to_json
+from ._commit import check_bucket, read_snapshot, send_commit
+from ._encoding import (
+    Codec,
+    Duration,
+    Key,
+    check,
+    from_json,
+    milliseconds,
+    normalize,
+    seconds,
+    to_bytes,
+    to_datetime,
+    to_json,
+)
 from ._errors import BatchFailed, ConditionFailed, Conflict, DynamoError, NotFound, Undecodable
 from ._keyspace import Keyspace
 from ._pool import Lane
@@ -25,7 +38,7 @@ class Version:
     """The state of a key after a read or write."""
 
     context: str = field(repr=False)
-    """Pass it to the next write, to replace what was seen. Empty after a renewal."""
+    """Pass it to the next write, to replace what was seen. Empty after a renewal or a commit."""
     etag: str | None
     """Set if the bucket is linearizable and the key has a value."""
 
@@ -71,7 +84,7 @@ class Entry(Version, Generic[T]):
 
 @dataclass(frozen=True)
 class Put(Generic[T]):
-    """An entry of `put_many`, with the options of `put`."""
+    """An entry of `put_many`, `commit` or `transact`, with the options of `put`."""
 
     key: Key
     value: T
@@ -83,12 +96,26 @@ class Put(Generic[T]):
 
 @dataclass(frozen=True)
 class Delete:
-    """An entry of `delete_many`, with the options of `delete`."""
+    """An entry of `delete_many`, `commit` or `transact`, with the options of `delete`."""
 
     key: Key
     _: KW_ONLY
     context: str | None = None
     only_if: Condition | None = None
+
+
+@dataclass(frozen=True)
+class Check:
+    """An entry of `commit` that requires a condition or a context to hold, and leaves its key unchanged."""
+
+    key: Key
+    _: KW_ONLY
+    context: str | None = None
+    only_if: Condition | None = None
+
+
+Writes = Mapping[Any, T] | Iterable[tuple[Key, T] | Put[T] | Delete]
+W = TypeVar("W", bound=Writes[Any])
 
 
 class BaseBucket(Keyspace[Entry[T]], Generic[T]):
@@ -165,18 +192,14 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
                 entry = Put(*entry)
             if not isinstance(entry, Put):
                 raise TypeError(f"each entry must be a (key, value) pair or a Put, not {type(entry).__name__}")
-            value, expiry = b64encode(self._encode(entry.value)).decode(), ttl if entry.ttl is None else entry.ttl
-            fields = {"op": "put", "value": value, "content_type": self._codec.content_type, **_expiry(expiry)}
-            operations.append(self._operation(entry, fields))
+            operations.append(self._operation(entry, ttl))
         return write_many(self, operations, idempotency_key)
 
     @operation
     def delete_many(self, keys: Iterable[Key | Delete], *, idempotency_key: str | None = None) -> Steps[list[Version]]:
         """Deletes any number of different keys, not atomically. If any delete fails, it raises `BatchFailed`."""
-        if isinstance(keys, str | bytes) or not isinstance(keys, Iterable):
-            raise TypeError(f"keys must be a list, not {type(keys).__name__}")
-        entries = (key if isinstance(key, Delete) else Delete(key) for key in keys)
-        return write_many(self, [self._operation(entry, {"op": "delete"}) for entry in entries], idempotency_key)
+        entries = (key if isinstance(key, Delete) else Delete(key) for key in _key_list(keys))
+        return write_many(self, [self._operation(entry) for entry in entries], idempotency_key)
 
     @operation
     def renew(self, key: Key, ttl: Duration, *, only_if: Condition | None = None) -> Steps[Version]:
@@ -224,7 +247,64 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
                 if not (yield from backoff.pause()):
                     raise
 
-    def _operation(self, entry: Put[T] | Delete, fields: Mapping[str, object]) -> Operation:
+    @operation
+    def snapshot(self, keys: Iterable[Key]) -> Steps[list[Entry[T]]]:
+        """Reads up to 32 keys of one group at one instant, and returns one entry for each, in the same order."""
+        return self._snapshot(_key_list(keys))
+
+    @operation
+    def commit(self, *operations: Put[T] | Delete | Check, idempotency_key: str | None = None) -> Steps[list[Version]]:
+        """Applies up to 32 operations on different keys of one group atomically. Returns one version for each put.
+
+        If any condition fails, nothing changes, and it raises `ConditionFailed`.
+        """
+        check_bucket(self.name)
+        for entry in operations:
+            check("each operation", entry, Put | Delete | Check, "a Put, a Delete or a Check")
+        etags = yield from send_commit(self, [self._operation(entry) for entry in operations], idempotency_key)
+        return [Version("", etag) for etag in etags]
+
+    @operation
+    def transact(self, keys: Iterable[Key], change: Callable[[dict[Any, T]], W]) -> Steps[W]:
+        """Takes a snapshot, and commits and returns `change(values)` on the condition that none of `keys` has changed.
+
+        `values` has the keys as they were given, and omits those that are absent. `change` returns a mapping of new
+        values, or a list of pairs, `Put`s and `Delete`s. Other keys of the group may be created, but not replaced.
+        `change` runs again only if its previous result was certainly not stored.
+        """
+        check("change", change, Callable, "a function")
+        given = _key_list(keys)
+        backoff = Backoff(self._cluster.retry_for)
+        while True:
+            entries = yield from self._snapshot(given)
+            values = {key: entry.siblings[0] for key, entry in zip(given, entries) if entry}
+            present = set(values)
+            result = change(values)
+            if result is values and not present <= set(values):  # The caller would believe that the key is deleted.
+                raise ValueError("the change function removed a key from its argument; return a Delete to delete it")
+            read = {entry.key: entry for entry in entries}
+            operations = [self._operation(entry) for entry in _conditional(result, read)]
+            try:
+                yield from send_commit(self, operations, None)
+                return result
+            except ConditionFailed as error:
+                failed = [operations[position].key for position in error.failed]
+                if failed and not any(key in read for key in failed):  # Another run would write the same keys.
+                    message = f"{failed[0]!r} already has a value; to replace it, add it to the keys of transact"
+                    raise ConditionFailed(message, error.code) from error
+                if not (yield from backoff.pause()):
+                    raise
+
+    def _snapshot(self, keys: list[Key]) -> Steps[list[Entry[T]]]:
+        check_bucket(self.name)
+        # `on_undecodable` does not apply, because a snapshot must not leave out a key.
+        return [self._decoded(found) for found in (yield from read_snapshot(self, keys))]
+
+    def _operation(self, entry: Put[T] | Delete | Check, ttl: Duration | None = None) -> Operation:
+        fields: dict[str, object] = {"op": "check" if isinstance(entry, Check) else "delete"}
+        if isinstance(entry, Put):
+            value, expiry = b64encode(self._encode(entry.value)).decode(), ttl if entry.ttl is None else entry.ttl
+            fields = {"op": "put", "value": value, "content_type": self._codec.content_type, **_expiry(expiry)}
         check("context", entry.context, str | None, "a str, such as entry.context")
         headers = _condition_headers(entry.only_if)
         tag = headers.get("If-Match")
@@ -245,20 +325,26 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
         if status == 300:
             return self._entry({**reply.json, "key": to_json(key)})
         siblings = [self._codec.decode(reply.http.content)] if status == 200 else []
-        name, expiry = from_json(to_json(key)), _latest([headers.get("dynamo-expires-at")])
+        name, expiry = normalize(key), _latest([headers.get("dynamo-expires-at")])
         return Entry(headers["dynamo-context"], headers.get("etag"), name, siblings, expiry, self._merge)
 
     def _listed(self, found: dict[str, Any]) -> Entry[T] | None:
+        try:
+            return self._decoded(found)
+        except Undecodable as error:
+            if self._on_undecodable is None:
+                raise
+            self._on_undecodable(error)
+            return None
+
+    def _decoded(self, found: dict[str, Any]) -> Entry[T]:
         try:
             return self._entry(found)
         except Exception as cause:
             key = from_json(found["key"])
             error = Undecodable(f"cannot decode the value of {key!r} in {self.name}: {cause}")
-            error.key, error.__cause__ = key, cause
-            if self._on_undecodable is None:
-                raise error from cause
-        self._on_undecodable(error)
-        return None
+            error.key = key
+            raise error from cause
 
     def _entry(self, found: dict[str, Any]) -> Entry[T]:
         siblings = [self._codec.decode(b64decode(sibling["value"])) for sibling in found["siblings"]]
@@ -285,10 +371,10 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
             headers["Content-Type"] = self._codec.content_type
         # An ETag can match only once. Any other condition can become true again between two attempts.
         has_etag = isinstance(only_if, Version) and only_if.etag is not None
-        kind: Kind = "repeatable write" if has_etag or not self._is_linearizable else "one-time write"
+        unversioned: Kind = "one-time write" if self._is_linearizable else "repeatable write"
         query = {**self._quorum, **(expiry or {})}
         request = Request(
-            kind,
+            "versioned write" if has_etag else unversioned,
             method,
             self._path(key),
             query,
@@ -322,6 +408,35 @@ def write_many(bucket: Keyspace[Any], operations: list[Operation], idempotency_k
         error.errors, error.results = errors, results
         raise error
     return results
+
+
+def _key_list(keys: Iterable[T]) -> list[T]:
+    if isinstance(keys, str | bytes) or not isinstance(keys, Iterable):
+        raise TypeError(f"keys must be a list, not {type(keys).__name__}")
+    return list(keys)
+
+
+def _conditional(writes: Writes[T], read: Mapping[str, Version]) -> list[Put[T] | Delete | Check]:
+    """Makes `writes` depend on every key in `read`. Without writes, there is nothing to commit."""
+    check("the result of the change function", writes, Iterable, "a mapping or a list of writes")
+    operations: list[Put[T] | Delete | Check] = []
+    unwritten = dict(read)
+    for write in writes.items() if isinstance(writes, Mapping) else writes:
+        if isinstance(write, tuple | list) and len(write) == 2:
+            write = Put(*write)
+        if not isinstance(write, Put | Delete):
+            raise TypeError(f"each write must be a (key, value) pair, a Put or a Delete, not {type(write).__name__}")
+        key = normalize(write.key)
+        if isinstance(write, Put) and isinstance(write.value, Put | Delete):
+            raise TypeError(f"the value of {key!r} is a {type(write.value).__name__}; return those in a list")
+        if write.only_if is not None or write.context is not None:
+            raise ValueError(f"the write of {key!r} must have no only_if or context, because transact sets them")
+        if isinstance(write, Delete) and key not in read:
+            raise ValueError(f"to delete {key!r}, add it to the keys of transact")
+        # To the function, a key that was not read looks absent, so its write must not replace a value.
+        operations.append(replace(write, only_if=read.get(key, "absent")))
+        unwritten.pop(key, None)
+    return [*operations, *(Check(key, only_if=version) for key, version in unwritten.items())] if operations else []
 
 
 def _condition_headers(condition: Condition | None) -> dict[str, str]:

@@ -5,7 +5,7 @@ import json
 import os
 import random
 import ssl
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -20,7 +20,7 @@ import httpx
 from ._clock import FRESH_SECONDS, ClusterClock
 from ._discovery import Discovery
 from ._encoding import check, milliseconds
-from ._errors import REJECTIONS, DynamoError, NotApplied, OutcomeUnknown, Unavailable
+from ._errors import REJECTIONS, ConditionFailed, DynamoError, NotApplied, OutcomeUnknown, Unavailable
 from ._http import Response, Send
 from ._node import AVOID_SECONDS, Node, base_url, log
 from ._pool import Connections, Lane
@@ -32,7 +32,8 @@ QUEUE_IS_FULL = "too many requests are waiting for a connection; send fewer conc
 NETWORK_SECONDS = 1.0  # Added to the node's timeout, so that its own, more precise error arrives first.
 
 Query = Mapping[str, str | bytes | int | None]
-Kind = Literal["read", "repeatable write", "one-time write"]
+Kind = Literal["read", "repeatable write", "versioned write", "one-time write"]
+"""A versioned write has an ETag as its condition, so only one of its attempts can succeed."""
 Token = str | Callable[[], str]
 
 
@@ -99,6 +100,8 @@ class Failure:
     seconds: float = 0
     may_run_until: float = 0
     """The deadline of a write that no node has answered."""
+    failed: Sequence[int] = ()
+    """The positions of a commit's failed conditions."""
 
 
 class Backoff:
@@ -168,6 +171,7 @@ class Cluster:
         in_doubt = False  # Whether an attempt may have been applied. No later rejection can rule that out.
         untrusted: list[Node] = []  # Their certificates were rejected, which waiting does not change.
         message, code = "", None
+        failed: Sequence[int] = ()
         for number in count(1):
             # An earlier call may have used the caller's key. Without `Dynamo-Attempt`, the node always checks for that.
             if request.kind != "read" and request.idempotency_key is None:
@@ -191,7 +195,7 @@ class Cluster:
                 result = yield from self._traced(self._attempt(node, request, headers, patience), node, request, number)
             if isinstance(result, Reply):
                 return result
-            is_temporary = result.is_temporary
+            is_temporary, failed = result.is_temporary, result.failed
             if is_temporary and self._discovery:
                 self._discovery.notice_failure()
             if result.may_have_applied and request.kind != "read":
@@ -205,13 +209,16 @@ class Cluster:
                 continue
             if result.code == "deadline-passed":
                 patience = self.attempt_seconds + result.seconds  # A large value may need longer on a slow link.
-            is_safe = not in_doubt or request.kind == "repeatable write"
+            is_safe = not in_doubt or request.kind != "one-time write"
             if not (is_temporary and is_safe and (yield from backoff.pause(result.retry_after))):
                 break
             # The abandoned attempt could still run, and overwrite writes that follow the retry. An ETag prevents that.
-            if "If-Match" not in headers and (left := result.may_run_until - monotonic()) > 0:
+            if request.kind != "versioned write" and (left := result.may_run_until - monotonic()) > 0:
                 yield Sleep(left)
-        raise to_error(message, code, in_doubt, is_temporary)
+        error = to_error(message, code, in_doubt, is_temporary)
+        if isinstance(error, ConditionFailed):
+            error.failed = failed
+        raise error
 
     def _headers(self, request: Request) -> dict[str, str]:
         headers = dict(request.headers)
@@ -409,6 +416,7 @@ def classify_problem(status: int, body: dict[str, Any]) -> Failure:
         status=status,
         code=code,
         retry_after=body.get("retry_after_ms", 0) / 1000,
+        failed=body.get("failed", ()),
     )
 
 

@@ -98,3 +98,8 @@ def to_json(text: Key) -> str | dict[str, str]:
 def from_json(text: str | dict[str, str]) -> str:
     """Bytes that are not UTF-8 become surrogate escapes, as in `os.listdir`, so that they can be sent back."""
     return text if isinstance(text, str) else b64decode(text["base64"]).decode(errors="surrogateescape")
+
+
+def normalize(key: Key) -> str:
+    """The key as the library returns it. All spellings of the same bytes have the same result."""
+    return from_json(to_json(key))

@@ -1,5 +1,6 @@
 """A request fails with either `NotApplied` or `OutcomeUnknown`."""
 
+from collections.abc import Sequence
 from typing import Any
 
 
@@ -25,6 +26,9 @@ class Unavailable(NotApplied):
 
 class ConditionFailed(NotApplied):
     """The key does not match the write's condition."""
+
+    failed: Sequence[int] = ()
+    """After `commit`, the positions of the operations whose conditions failed."""
 
 
 class NotFound(NotApplied):

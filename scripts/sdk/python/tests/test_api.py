@@ -8,11 +8,12 @@ import time
 import unittest
 from contextlib import suppress
 from datetime import timedelta
-from unittest.mock import patch
+from typing import Any
+from unittest.mock import Mock, patch
 
 import dynamo_client as dynamo
 import httpx
-from dynamo_client import BYTES, JSON, TEXT, AsyncClient, Client
+from dynamo_client import BYTES, JSON, TEXT, AsyncClient, Check, Client, Delete, Put
 from real_nodes import CA, NODES, PATIENT, TOKEN, union, until
 from typing_extensions import assert_type
 
@@ -26,12 +27,13 @@ class FaultyNetwork(httpx.HTTPTransport):
     is_down = False
     renewals = 0
     lose_response_to = ""
+    """A method, or a path."""
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         if self.is_down:
             raise httpx.ConnectError("the network is down")
         response = super().handle_request(request)
-        if request.method == self.lose_response_to and response.is_success:
+        if self.lose_response_to in (request.method, request.url.path) and response.is_success:
             self.lose_response_to = ""
             response.close()
             raise httpx.ReadError("the response is lost")
@@ -270,6 +272,91 @@ class Objects(unittest.TestCase):
         self.assertIn(b"deadline-passed", late)
 
 
+class Groups(unittest.TestCase):
+    bank = db.bucket(":+py-bank", JSON)
+
+    def values(self, *keys: str) -> list[Any]:
+        return [entry.value for entry in self.bank.snapshot(keys)]
+
+    def test_every_kind_of_bucket_can_be_grouped(self) -> None:
+        keys = [f"a b+c/{key}" for key in ODD_KEYS]
+        for name in ("+py-groups", ":+py-groups"):
+            bucket = db.bucket(name, TEXT, strict=True)
+            bucket.put_many(dict.fromkeys([*keys, "other/1"], "v"))
+            self.assertEqual(bucket.update(keys[0], str.upper), "V")
+            self.assertEqual(bucket.get(keys[0]).siblings, ["V"])
+            self.assertCountEqual(bucket.keys("a b+c/"), keys)
+            self.assertEqual(bucket.settings()["bucket"], name)
+        for name in ("@+py-groups", "@:+py-groups"):
+            typed = db.typed(name, strict=True)
+            self.assertEqual([typed.counter(key).increment() for key in ("a/1", "a/1", "b/1")], [1, 2, 1])
+            self.assertEqual([entry.value for entry in typed.entries("a/")], ["2"])
+        with db.lock(":+py-groups", "locks/a") as lock:
+            self.assertTrue(lock.held)
+
+    def test_a_commit_applies_all_operations_or_none(self) -> None:
+        keys = [f"all/{key}" for key in ODD_KEYS]
+        versions = self.bank.commit(*(Put(key, 0, only_if="absent") for key in keys))
+        entries = self.bank.snapshot(keys)
+        self.assertEqual([(it.key, it.etag) for it in entries], [(key, it.etag) for key, it in zip(keys, versions)])
+        a, b, c = keys[:3]
+        with self.assertRaises(dynamo.ConditionFailed) as caught:
+            self.bank.commit(Delete(a), Put(b, 1, only_if="absent"), Check(c, only_if=versions[0]))
+        self.assertEqual([caught.exception.failed, self.values(a, b, c)], [[1, 2], [0, 0, 0]])
+        self.assertEqual(self.bank.commit(Check(a, only_if="present"), Check(b, context=entries[1].context)), [])
+        operations: list[Any] = [Delete(a, only_if=entries[0]), Check(c, only_if=versions[2]), Put(b, 1, ttl=3600)]
+        (first,), (second,) = (self.bank.commit(*operations, idempotency_key="all") for _ in range(2))
+        stored = self.bank.get(b)
+        self.assertEqual([first.etag, second.etag, bool(stored.expires_at)], [stored.etag, stored.etag, True])
+        self.assertEqual(self.values(a, b, c), [None, 1, 0])
+
+    def test_a_bad_commit_or_snapshot_is_refused(self) -> None:
+        many = [f"bad/{index}" for index in range(33)]
+        commits: list[tuple[str, list[Any]]] = [
+            ("repeats", [Delete(b"bad/a")]),
+            ("group", [Put("other/a", 1)]),
+            ("32", [*map(Delete, many[1:])]),
+            ("condition", [Check("bad/b")]),
+            ("too-large", [Put(key, "x" * 600_000) for key in many[:2]]),
+            ("too-large", [Put(key, "x" * 600_000) for key in many[2:]]),
+        ]
+        for message, operations in commits:
+            self.assertRaisesRegex(dynamo.NotApplied, message, self.bank.commit, Put("bad/a", 1), *operations)
+        self.assertRaisesRegex(dynamo.NotApplied, "32", self.bank.snapshot, many)
+        self.assertRaisesRegex(dynamo.NotApplied, "group", self.bank.snapshot, ["bad/a", "other/a"])
+        self.assertEqual(list(self.bank.keys("bad/")), [])
+
+    def test_transact_runs_again_if_a_key_that_it_only_read_has_changed(self) -> None:
+        rivals: list[Any] = [Put("read/rate", 3), Put("read/bonus", None)]
+        seen = []
+
+        def change(now: dict[str, Any]) -> list[Put[int] | Delete]:
+            seen.append(now)
+            if rivals:
+                self.bank.commit(rivals.pop())
+            return [Put("read/total", now["read/rate"], ttl=3600), Delete("read/old"), Delete("read/never")]
+
+        self.bank.commit(Put("read/rate", 2), Put("read/old", 0))
+        self.bank.transact(["read/rate", "read/bonus", "read/old", "read/never"], change)
+        self.assertEqual([(it["read/rate"], "read/bonus" in it) for it in seen], [(2, False), (2, True), (3, True)])
+        self.assertEqual(self.values("read/total", "read/old"), [3, None])
+        with self.assertRaisesRegex(dynamo.ConditionFailed, "'read/total' already has a value"):
+            self.bank.transact(["read/rate"], lambda _: {"read/rate": 0, "read/total": 0})
+        self.assertEqual(self.values("read/rate", "read/total"), [3, 3])
+
+    def test_a_lost_response_commits_nothing_twice(self) -> None:
+        network = FaultyNetwork(TLS)
+        pay = Mock(side_effect=lambda now: {"lost/a": now.get("lost/a", 0) - 1, "lost/b": now.get("lost/b", 0) + 1})
+        with Client(NODES, transport=network, **PATIENT) as lossy:
+            bank = lossy.bucket(":+py-bank", JSON)
+            network.lose_response_to = "/v1/commit/:+py-bank"
+            # Both keys are absent, so no version protects a second attempt.
+            self.assertRaises(dynamo.OutcomeUnknown, bank.transact, ["lost/a", "lost/b"], pay)
+            network.lose_response_to = "/v1/commit/:+py-bank"
+            bank.transact(["lost/a", "lost/b"], pay)
+        self.assertEqual([network.lose_response_to, pay.call_count, self.values("lost/a", "lost/b")], ["", 2, [-2, 2]])
+
+
 class TypedValues(unittest.TestCase):
     shop = db.typed("@py-shop", strict=True)
 
@@ -391,6 +478,18 @@ class Asyncio(unittest.IsolatedAsyncioTestCase):
             typed = client.typed("@py-async", strict=True)
             self.assertEqual(assert_type(await typed.counter("k").increment(), int), 1)
             self.assertEqual([key async for key in typed.keys(order="ring")], ["k"])
+
+    async def test_concurrent_transactions(self) -> None:
+        def append(now: dict[str, int]) -> dict[str, int]:
+            return {"log/length": now["log/length"] + 1, f"log/{now['log/length']}": 0}
+
+        async with AsyncClient(NODES, **PATIENT) as client:
+            bucket = client.bucket(":+py-async", JSON)
+            await bucket.commit(Put("log/length", 0))
+            results = await asyncio.gather(*(bucket.transact(["log/length"], append) for _ in range(5)))
+            self.assertCountEqual([assert_type(it["log/length"], int) for it in results], range(1, 6))
+            entries = await bucket.snapshot(f"log/{index}" for index in range(6))
+            self.assertEqual([entry.value for entry in entries], [0, 0, 0, 0, 0, None])
 
     async def test_batches(self) -> None:
         async with AsyncClient(NODES, **PATIENT) as client:

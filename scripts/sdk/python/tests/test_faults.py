@@ -1,13 +1,15 @@
 """Concurrent writers, while one node is killed and then another is paused."""
 
+import random
 import threading
 import unittest
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from typing import Any
 from uuid import uuid4
 
-from dynamo_client import JSON, Client, ConditionFailed, OutcomeUnknown, Unavailable
+from dynamo_client import JSON, Client, ConditionFailed, OutcomeUnknown, Put, Unavailable
 from real_nodes import CA, NODES, PATIENT, TOKEN, cluster, union, until
 
 
@@ -42,6 +44,29 @@ class Workload:
         assert set(stored) <= self.acknowledged | self.unknown, "a rejected write was applied"
 
 
+def transfers(db: Client, reader: Client) -> Workload:
+    """Each transfer moves money between two accounts, and adds its item to a log in the same commit."""
+    bank, final = (client.bucket(":+py-faults", JSON) for client in (db, reader))
+    accounts = ["acme/a", "acme/b", "acme/c"]
+    final.commit(Put("acme/log", []), *(Put(account, 100) for account in accounts))
+
+    def write(item: str) -> None:
+        def pay(now: dict[str, Any]) -> dict[str, Any]:
+            assert sum(now[account] for account in accounts) == 300, "a snapshot shows part of a transfer"
+            payer, payee = random.sample(accounts, 2)
+            return {payer: now[payer] - 1, payee: now[payee] + 1, "acme/log": [*now["acme/log"], [item, payer, payee]]}
+
+        bank.transact(["acme/log", *accounts], pay)
+
+    def read() -> list[str]:
+        log, *balances = (entry.siblings[0] for entry in final.snapshot(["acme/log", *accounts]))
+        expected = [100 + sum((it == payee) - (it == payer) for _, payer, payee in log) for it in accounts]
+        assert balances == expected, "a transfer was applied in part"
+        return [item for item, _, _ in log]
+
+    return Workload(write, read)
+
+
 class Faults(unittest.TestCase):
     def test_no_write_is_lost_or_applied_twice(self) -> None:
         db, reader = Client(NODES, token=TOKEN, ca=CA), Client(NODES, **PATIENT)
@@ -59,6 +84,7 @@ class Faults(unittest.TestCase):
         workloads = [
             cart("py-faults"),
             cart(":py-faults"),
+            transfers(db, reader),
             Workload(counts.increment, lambda: [item for item, n in final.fields().items() for _ in range(int(n))]),
         ]
         done = threading.Event()

@@ -11,9 +11,29 @@ from typing import Any
 from unittest.mock import Mock
 
 import httpx
-from dynamo_client import BYTES, TEXT, AsyncClient, Client, Codec, DynamoError, LockLost, OutcomeUnknown, Unavailable
+from dynamo_client import (
+    BYTES,
+    TEXT,
+    AsyncClient,
+    Check,
+    Client,
+    Codec,
+    Delete,
+    DynamoError,
+    LockLost,
+    OutcomeUnknown,
+    Put,
+    Unavailable,
+    Version,
+)
 from mock_nodes import ok, problem
 
+VERSION = Version("", '"1-a"')
+SUCCESS = {
+    "results": [1],
+    "etags": [VERSION.etag],
+    "objects": [{"key": "k", "context": "c", "etag": VERSION.etag, "siblings": [{"value": "dg=="}]}],
+}
 CALLS: dict[str, Callable[[Client], object]] = {
     "get": lambda db: db.bucket("b", TEXT).get("k"),
     "put": lambda db: db.bucket("b", TEXT).put("k", "v"),
@@ -22,12 +42,19 @@ CALLS: dict[str, Callable[[Client], object]] = {
     "overwrite": lambda db: db.bucket(":b", TEXT).put("k", "v"),
     "create": lambda db: db.bucket(":b", TEXT).put("k", "v", only_if="absent"),
     "update": lambda db: db.bucket(":b", TEXT).update("k", str.upper),
+    "grouped put": lambda db: db.bucket("+b", TEXT).put("k", "v"),
+    "grouped overwrite": lambda db: db.bucket(":+b", TEXT).put("k", "v"),
+    "snapshot": lambda db: db.bucket(":+b", TEXT).snapshot(["k"]),
+    "commit": lambda db: db.bucket(":+b", TEXT).commit(Put("k/a", "v", only_if="absent"), Check("k", only_if=VERSION)),
+    "versioned commit": lambda db: db.bucket(":+b", TEXT).commit(Put("k/a", "v"), Delete("k", only_if=VERSION)),
+    "check": lambda db: db.bucket(":+b", TEXT).commit(Check("k", only_if="absent")),
+    "transact": lambda db: db.bucket(":+b", TEXT).transact(["k"], dict),
 }
 
 
 def load_tests(loader: unittest.TestLoader, tests: unittest.TestSuite, _: object) -> unittest.TestSuite:
     """Adds the other modules that need no real nodes."""
-    modules = ["batches", "connections", "deadlines", "http", "httpx", "locks", "options"]
+    modules = ["batches", "commits", "connections", "deadlines", "http", "httpx", "locks", "options"]
     tests.addTests(loader.loadTestsFromNames([f"test_{name}" for name in modules]))
     return tests
 
@@ -38,7 +65,7 @@ def response_for(step: str) -> bytes:
     status, _, code = {"ok": "200", "busy": "503 overloaded"}.get(step, step).partition(" ")
     headers, body = "Location: /", "<html>"
     if step == "ok":
-        headers, body = 'Dynamo-Context: c\r\nDynamo-Receipt: r\r\nETag: "1-a"', '{"results": [1]}'
+        headers, body = 'Dynamo-Context: c\r\nDynamo-Receipt: r\r\nETag: "1-a"', json.dumps(SUCCESS)
     elif code:
         body = json.dumps({"type": f"urn:dynamo:problem:{code}", "retry_after_ms": 10**6 if step == "busy" else 0})
     return f"HTTP/1.0 {status} X\r\n{headers}\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode()

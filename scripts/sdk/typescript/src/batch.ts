@@ -23,6 +23,7 @@ type Result = { status: number; context: string; etag?: string; problem: object 
 export class Operation {
   readonly key: string;
   readonly json: Buffer;
+  readonly isWrite: boolean;
   isRepeatable: boolean;
   isInDoubt = false;
   /** Undefined until the operation is sent. */
@@ -41,6 +42,7 @@ export class Operation {
     const fault = faultOf(fields);
     if (fault) throw new RangeError(`the entry ${this.key} is invalid: ${fault}`);
     this.json = Buffer.from(JSON.stringify({ ...fields, key: name }));
+    this.isWrite = fields.op !== "check";
     this.isRepeatable = !isLinearizable || Boolean(fields.if_match);
   }
 
@@ -48,6 +50,10 @@ export class Operation {
     const hidesDoubt = this.isInDoubt && !(error instanceof OutcomeUnknownError);
     this.result = hidesDoubt ? toError(error, true, false) : error;
   }
+}
+
+export function bodyOf(operations: Operation[]): Buffer {
+  return Buffer.from(`{"operations":[${operations.map((it) => it.json).join()}]}`);
 }
 
 /** Returns each key with its result, in the order of the operations. */
@@ -150,7 +156,7 @@ async function send(
     method: "POST",
     expect: "results",
     headers: { "Content-Type": "application/json" },
-    body: Buffer.from(`{"operations":[${pending.map((it) => it.json).join()}]}`),
+    body: bodyOf(pending),
   });
   const { results } = reply.json<{ results: Result[] }>();
   if (results.length === pending.length) return results;

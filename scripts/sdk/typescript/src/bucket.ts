@@ -3,7 +3,8 @@
 import { Buffer } from "node:buffer";
 import { Operation, type Target, writeAll } from "./batch.js";
 import { Backoff, type Sender } from "./cluster.js";
-import { type Codec, fromJson, type JsonString, type Key, toJson } from "./encoding.js";
+import { checkBucket, readSnapshot, sendCommit } from "./commit.js";
+import { type Codec, fromJson, type JsonString, type Key, normalize, toJson } from "./encoding.js";
 import {
   BatchFailedError,
   ConditionFailedError,
@@ -43,6 +44,15 @@ export type PutEntry<T> = readonly [
 export type DeleteEntry =
   Key | readonly [key: Key, options: Pick<WriteOptions, "context" | "onlyIf">];
 
+/** A `check` requires its condition or context to hold, and leaves its key unchanged. */
+export type CommitOperation<T> = Pick<WriteOptions, "context" | "onlyIf"> &
+  (Write<T> | { op: "check"; key: Key });
+
+type Write<T> = { op: "put"; key: Key; value: T; ttlMs?: number } | { op: "delete"; key: Key };
+
+/** What the function of `transact` returns: new values by their keys, or puts and deletes. */
+export type Writes<T> = Record<string, T> | Iterable<Write<T> | readonly [key: Key, value: T]>;
+
 export interface UpdateOptions<T> {
   merge?: Merge<T>;
   ttlMs?: number;
@@ -60,7 +70,7 @@ interface Found {
 /** The state of a key after a read or write. */
 export class Version {
   constructor(
-    /** Pass it to the next write, to replace what was seen. Empty after a renewal. */
+    /** Pass it to the next write, to replace what was seen. Empty after a renewal or a commit. */
     readonly context: string,
     /** Set if the bucket is linearizable and the key has a value. */
     readonly etag: string | undefined,
@@ -167,21 +177,13 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
   ): Promise<Version[]> {
     checkEnd(extra);
     checkOptions(options, "ttlMs", "idempotencyKey");
-    const isPlain = isRecord(entries) && !(Symbol.iterator in entries);
-    const given = isPlain ? Object.entries(entries) : toList("the entries", entries);
-    const operations = (given as PutEntry<T>[]).map((entry) => {
+    const operations = (toEntries("the entries", entries) as PutEntry<T>[]).map((entry) => {
       if (!(Array.isArray(entry) && (entry.length === 2 || entry.length === 3))) {
         throw new TypeError("each entry must be [key, value] or [key, value, options]");
       }
       const [key, value, own = {}] = entry as PutEntry<T>;
       checkOptions(own, "context", "onlyIf", "ttlMs");
-      const ttlMs = own.ttlMs ?? options.ttlMs ?? undefined;
-      return this.#operation(key, own, {
-        op: "put",
-        value: Buffer.from(this.#codec.encode(value)).toString("base64"),
-        content_type: this.#codec.contentType,
-        expiry_ms: ttlMs === undefined ? undefined : Math.ceil(ttlMs),
-      });
+      return this.#operation(key, own, this.#putFields(value, own.ttlMs ?? options.ttlMs));
     });
     return this.#writeMany(operations, options.idempotencyKey);
   }
@@ -255,18 +257,105 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
     }
   }
 
+  /** Reads up to 32 keys of one group at one instant. Returns one entry for each, in order. */
+  async snapshot(keys: readonly Key[], ...extra: []): Promise<Entry<T>[]> {
+    checkEnd(extra);
+    checkBucket(this.name);
+    checkType("the keys", keys, "an array");
+    const target = { path: `/v1/get/${this.segment}`, query: this.quorum };
+    // `onUndecodable` does not apply, because a snapshot must not leave out a key.
+    return (await readSnapshot<Found>(this.cluster, target, keys)).map((it) => this.#decoded(it));
+  }
+
+  /**
+   * Applies up to 32 operations on different keys of one group atomically, and returns one version
+   * for each put. If any condition fails, nothing changes, and it throws `ConditionFailedError`.
+   */
+  async commit(
+    operations: Iterable<CommitOperation<T>>,
+    options: Pick<WriteOptions, "idempotencyKey"> = {},
+    ...extra: []
+  ): Promise<Version[]> {
+    checkEnd(extra);
+    checkBucket(this.name);
+    checkOptions(options, "idempotencyKey");
+    const given = toList("the operations", operations) as CommitOperation<T>[];
+    const encoded = given.map((it) => this.#commitOperation(it));
+    return this.#commit(encoded, options.idempotencyKey);
+  }
+
+  /**
+   * Takes a snapshot, and commits and returns `change(values)` on the condition that none of `keys`
+   * has changed.
+   *
+   * `values` omits the keys that are absent. Other keys of the group may be created, but not
+   * replaced. `change` runs again only if its previous result was certainly not stored.
+   */
+  async transact<K extends string, W extends Writes<T>>(
+    keys: readonly K[],
+    change: (values: Partial<Record<K, T>>) => W | Promise<W>,
+    ...extra: []
+  ): Promise<W> {
+    checkEnd(extra);
+    checkType("the keys", keys, "an array");
+    checkType("the change", change, "a function");
+    const given = [...keys];
+    // The function could not look up a `Uint8Array`, and would take its key for absent.
+    for (const key of given) checkType("each key of transact", key, "a string");
+    const backoff = new Backoff(this.cluster.retryForMs);
+    for (;;) {
+      const entries = await this.snapshot(given);
+      const values = Object.create(null); // A key may be named `constructor` or `__proto__`.
+      for (const [index, { siblings }] of entries.entries()) {
+        if (siblings.length) values[given[index] as K] = siblings[0];
+      }
+      const present = Object.keys(values);
+      const result = await change(values);
+      if (result === values && !present.every((key) => key in values)) {
+        // The caller would believe that the key is deleted.
+        throw new TypeError("the change removed a key from its argument; return a delete instead");
+      }
+      const read = new Map(entries.map((entry) => [entry.key, entry]));
+      const operations = conditional<T>(result, read).map((it) => this.#commitOperation(it));
+      try {
+        await this.#commit(operations);
+        return result;
+      } catch (error) {
+        if (!(error instanceof ConditionFailedError)) throw error;
+        const failed = operations.filter((_, position) => error.failed.includes(position));
+        // Another run would write the same keys.
+        if (failed[0] && !failed.some(({ key }) => read.has(key))) {
+          const remedy = "to replace it, add it to the keys of transact";
+          const options = { code: error.code, cause: error };
+          throw new ConditionFailedError(
+            `${failed[0].key} already has a value; ${remedy}`,
+            options,
+          );
+        }
+        if (!(await backoff.pause())) throw error;
+      }
+    }
+  }
+
   protected *decode(objects: Found[]): Iterable<Entry<T>> {
     for (const found of objects) {
       let entry: Entry<T>;
       try {
-        entry = this.#entry(found);
-      } catch (cause) {
-        const error = new UndecodableError(fromJson(found.key), cause);
-        if (!this.#onUndecodable) throw error;
+        entry = this.#decoded(found);
+      } catch (error) {
+        if (!(error instanceof UndecodableError && this.#onUndecodable)) throw error;
         this.#onUndecodable(error);
         continue;
       }
       yield entry;
+    }
+  }
+
+  #decoded(found: Found): Entry<T> {
+    try {
+      return this.#entry(found);
+    } catch (cause) {
+      throw new UndecodableError(fromJson(found.key), cause);
     }
   }
 
@@ -279,6 +368,34 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
     const condition =
       tag === "*" ? { only_if: "present" } : { if_match: tag, only_if: absent && "absent" };
     return new Operation(key, { ...fields, ...condition, context }, this.isLinearizable);
+  }
+
+  #putFields(value: T, ttlMs: number | null | undefined): object {
+    return {
+      op: "put",
+      value: Buffer.from(this.#codec.encode(value)).toString("base64"),
+      content_type: this.#codec.contentType,
+      expiry_ms: ttlMs === undefined || ttlMs === null ? undefined : Math.ceil(ttlMs),
+    };
+  }
+
+  #commitOperation(given: CommitOperation<T>): Operation {
+    if (given?.op === "put") {
+      checkOptions(given, "op", "key", "value", "context", "onlyIf", "ttlMs");
+      return this.#operation(given.key, given, this.#putFields(given.value, given.ttlMs));
+    }
+    if (given?.op !== "delete" && given?.op !== "check") {
+      throw new TypeError(
+        'each operation must be an object whose op is "put", "delete" or "check"',
+      );
+    }
+    checkOptions(given, "op", "key", "context", "onlyIf");
+    return this.#operation(given.key, given, { op: given.op });
+  }
+
+  async #commit(operations: Operation[], idempotencyKey?: string): Promise<Version[]> {
+    const target = { path: `/v1/commit/${this.segment}`, query: this.quorum, idempotencyKey };
+    return (await sendCommit(this.cluster, target, operations)).map((it) => new Version("", it));
   }
 
   async #writeMany(operations: Operation[], idempotencyKey?: string): Promise<Version[]> {
@@ -328,6 +445,30 @@ export async function writeMany(
   return results as Version[];
 }
 
+/** Makes `writes` depend on every key in `read`. Without writes, there is nothing to commit. */
+function conditional<T>(writes: Writes<T>, read: Map<string, Version>): CommitOperation<T>[] {
+  const unwritten = new Map(read);
+  const operations = toEntries("the result of the change", writes).map((it) => {
+    const isPair = Array.isArray(it) && it.length === 2;
+    const write = (isPair ? { op: "put", key: it[0], value: it[1] } : it) as CommitOperation<T>;
+    if (write?.op !== "put" && write?.op !== "delete") {
+      throw new TypeError('each write must be [key, value], or have the op "put" or "delete"');
+    }
+    const key = normalize(write.key);
+    if (write.onlyIf !== undefined || write.context !== undefined) {
+      throw new TypeError(`the write of ${key} must have no onlyIf or context; transact sets them`);
+    }
+    if (write.op === "delete" && !read.has(key)) {
+      throw new TypeError(`to delete ${key}, add it to the keys of transact`);
+    }
+    unwritten.delete(key);
+    // To the function, a key that was not read looks absent, so its write must not replace a value.
+    return { ...write, onlyIf: read.get(key) ?? ("absent" as const) };
+  });
+  const checks = [...unwritten].map(([key, onlyIf]) => ({ op: "check" as const, key, onlyIf }));
+  return operations.length ? [...operations, ...checks] : [];
+}
+
 function merged<T>({ key, siblings }: Entry<T>, merge: Merge<T> | undefined): T | undefined {
   if (siblings.length <= 1) return siblings[0];
   if (!merge)
@@ -344,6 +485,11 @@ export function toList(name: string, items: unknown): unknown[] {
     throw new TypeError(`${name} must be an array or another iterable`);
   }
   return [...(items as Iterable<unknown>)];
+}
+
+function toEntries(name: string, entries: unknown): unknown[] {
+  const isPlain = isRecord(entries) && !(Symbol.iterator in entries);
+  return isPlain ? Object.entries(entries) : toList(name, entries);
 }
 
 function versionOf(headers: Headers): Version {

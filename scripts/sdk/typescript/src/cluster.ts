@@ -75,6 +75,8 @@ interface Failure {
   retryAfterMs?: number;
   /** Until this local time, a node may still receive the attempt and run it. */
   pendingUntil?: number;
+  /** The positions of a commit's failed conditions. */
+  failed?: number[];
 }
 
 const PROBLEM = "urn:dynamo:problem:";
@@ -313,7 +315,7 @@ function networkFailure(cause: unknown, mayHaveApplied: boolean): Failure {
 }
 
 export function toError(
-  failure: Pick<Failure, "message" | "code" | "cause">,
+  failure: Pick<Failure, "message" | "code" | "cause" | "failed">,
   inDoubt: boolean,
   isTemporary: boolean,
 ): errors.DynamoError {
@@ -345,7 +347,7 @@ function classify({ expect }: Request, reply: Reply): Reply | Failure {
 
 export function classifyProblem(
   status: number,
-  problem: { type?: unknown; detail?: string; retry_after_ms?: number },
+  problem: { type?: unknown; detail?: string; retry_after_ms?: number; failed?: number[] },
 ): Failure {
   if (typeof problem.type !== "string" || !problem.type.startsWith(PROBLEM)) {
     // A proxy may have forwarded the request before it failed.
@@ -361,6 +363,7 @@ export function classifyProblem(
     status,
     code,
     retryAfterMs: problem.retry_after_ms,
+    failed: problem.failed,
   };
 }
 

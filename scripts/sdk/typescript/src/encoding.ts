@@ -114,3 +114,8 @@ export function fromJson(found: JsonString): string {
   const escaped = (byte: string) => String.fromCharCode(0xdc00 + byte.charCodeAt(0));
   return atob(found.base64).replace(/[\x80-\xff]/g, escaped);
 }
+
+/** The key as the library returns it. All spellings of the same bytes have the same result. */
+export function normalize(key: Key): string {
+  return fromJson(toJson(key));
+}

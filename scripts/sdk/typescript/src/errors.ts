@@ -23,7 +23,18 @@ export class NotAppliedError extends DynamoError {}
 export class UnavailableError extends NotAppliedError {}
 
 /** The key does not match the write's condition. */
-export class ConditionFailedError extends NotAppliedError {}
+export class ConditionFailedError extends NotAppliedError {
+  /** After `commit`, the positions of the operations whose conditions failed. */
+  readonly failed: number[];
+
+  constructor(
+    message: string,
+    options: { code?: string; cause?: unknown; failed?: number[] } = {},
+  ) {
+    super(message, options);
+    this.failed = options.failed ?? [];
+  }
+}
 
 /** The key has no value to renew. */
 export class NotFoundError extends NotAppliedError {}

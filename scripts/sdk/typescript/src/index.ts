@@ -1,6 +1,7 @@
 export type {
   Bucket,
   BucketOptions,
+  CommitOperation,
   Condition,
   DeleteEntry,
   Entry,
@@ -9,6 +10,7 @@ export type {
   UpdateOptions,
   Version,
   WriteOptions,
+  Writes,
 } from "./bucket.js";
 export { Client } from "./client.js";
 export type { Attempt, ClientOptions } from "./cluster.js";

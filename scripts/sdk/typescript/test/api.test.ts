@@ -13,11 +13,13 @@ const db = new Client(
 );
 const shop = db.typed("@ts-shop", strict);
 const locks = db.bucket(":ts-locks", text);
+const bank = db.bucket(":+ts-bank", json());
 const values = <T>(entries: dynamo.Entry<T>[]) => entries.map((entry) => entry.value);
 
 class FaultyNetwork {
   isDown = false;
   renewals = 0;
+  /** A method, or a path. */
   loseResponseTo = "";
   readonly db = new Client(nodes, { ...patient, fetch: (url, init) => this.#fetch(url, init) });
 
@@ -28,7 +30,8 @@ class FaultyNetwork {
     headers.delete("Dynamo-Deadline");
     const response = await fetch(url, { ...init, headers });
     if (init.method === "PATCH" && response.ok) this.renewals++;
-    if (init.method !== this.loseResponseTo || !response.ok) return response;
+    const isLost = [init.method, new URL(url).pathname].includes(this.loseResponseTo);
+    if (!(isLost && response.ok)) return response;
     this.loseResponseTo = "";
     throw new Error("the response is lost");
   }
@@ -341,6 +344,134 @@ test("a lost response applies nothing twice", async () => {
       deepEqual(new Set((await bucket.get("k")).siblings), new Set([expected]));
     }
   }
+});
+
+test("every kind of bucket can be grouped", async () => {
+  const keys = ["a b+c/", "a b+c/../b", "a b+c/\udcff"];
+  for (const name of ["+ts-groups", ":+ts-groups"]) {
+    const bucket = db.bucket(name, text, strict);
+    await bucket.putMany([...keys, "other/1"].map((key) => [key, "v"] as const));
+    await bucket.update("a b+c/", (old) => `${old}!`);
+    deepEqual((await bucket.get("a b+c/")).siblings, ["v!"]);
+    deepEqual(await all(bucket.keys({ prefix: "a b+c/" })), keys);
+    equal((await bucket.settings()).bucket, name);
+  }
+  for (const name of ["@+ts-groups", "@:+ts-groups"]) {
+    const typed = db.typed(name, strict);
+    for (const key of ["a/1", "a/1", "b/1"]) await typed.counter(key).increment();
+    deepEqual(
+      (await all(typed.entries({ prefix: "a/" }))).map((entry) => entry.value),
+      ["2"],
+    );
+  }
+  ok(await db.lock(":+ts-groups", "locks/a", (lock) => lock.fencingToken));
+});
+
+test("a commit applies all operations or none", async () => {
+  const keys = ["all/.", "all/\udcff", "all"] as const;
+  const [a, b, c] = keys;
+  const versions = await bank.commit(
+    keys.map((key) => ({ op: "put", key, value: 0, onlyIf: "absent" })),
+  );
+  const entries = await bank.snapshot(keys);
+  deepEqual(
+    entries.map((it) => [it.key, it.etag]),
+    versions.map((it, index) => [keys[index], it.etag]),
+  );
+  const rejected = bank.commit([
+    { op: "delete", key: a },
+    { op: "put", key: b, value: 1, onlyIf: "absent" },
+    { op: "check", key: c, onlyIf: versions[0] },
+  ]);
+  await rejects(rejected, { name: "ConditionFailedError", failed: [1, 2] });
+  deepEqual(values(await bank.snapshot(keys)), [0, 0, 0]);
+  deepEqual(await bank.commit([{ op: "check", key: b, context: entries[1]?.context }]), []);
+  const operations: dynamo.CommitOperation<number>[] = [
+    { op: "delete", key: a, onlyIf: entries[0] },
+    { op: "check", key: c, onlyIf: versions[2] },
+    { op: "put", key: b, value: 1, ttlMs: HOUR },
+  ];
+  const [first] = await bank.commit(operations, { idempotencyKey: "all" });
+  deepEqual(await bank.commit(operations, { idempotencyKey: "all" }), [first]);
+  const stored = await bank.get(b);
+  ok(stored.expiresAt && stored.etag === first?.etag);
+  deepEqual(values(await bank.snapshot(keys)), [undefined, 1, 0]);
+});
+
+test("a bad commit or snapshot is refused", async () => {
+  const many = Array.from({ length: 33 }, (_, index) => `bad/${index}`);
+  const put = (key: string, value = "") => ({ op: "put", key, value }) as const;
+  const large = many.map((key) => put(key, "x".repeat(600_000)));
+  for (const [message, operations] of [
+    [/repeats/, [put("bad/a")]],
+    [/group/, [put("other/a")]],
+    [/32/, many.slice(1).map((key) => put(key))],
+    [/condition/, [{ op: "check", key: "bad/b" }]],
+    [/too-large/, large.slice(0, 2)],
+    [/too-large/, large.slice(2)],
+  ] as const) {
+    await rejects(bank.commit([put("bad/a"), ...operations]), { name: "NotAppliedError", message });
+  }
+  await rejects(bank.snapshot(many), /NotAppliedError: .*32/);
+  await rejects(bank.snapshot(["bad/a", "other/a"]), /NotAppliedError: .*group/);
+  deepEqual(await all(bank.keys({ prefix: "bad/" })), []);
+});
+
+test("transact runs again if a key that it only read has changed", async () => {
+  const rivals = Object.entries({ "read/rate": 3, "read/bonus": null });
+  const seen: unknown[] = [];
+  await bank.putMany({ "read/rate": 2, "read/old": 0 });
+  await bank.transact(["read/rate", "read/bonus", "read/old", "read/never"], async (now) => {
+    seen.push([now["read/rate"], now["read/bonus"]]);
+    await bank.putMany(rivals.splice(-1));
+    return [
+      { op: "put", key: "read/total", value: now["read/rate"], ttlMs: HOUR },
+      { op: "delete", key: "read/old" },
+      { op: "delete", key: "read/never" },
+    ];
+  });
+  deepEqual(seen, [
+    [2, undefined],
+    [2, null],
+    [3, null],
+  ]);
+  const replacing = bank.transact(["read/rate"], () => ({ "read/rate": 0, "read/total": 0 }));
+  await rejects(replacing, /ConditionFailedError: read\/total already has a value/);
+  deepEqual(values(await bank.snapshot(["read/rate", "read/total", "read/old"])), [
+    3,
+    3,
+    undefined,
+  ]);
+});
+
+test("concurrent transactions create different keys", async () => {
+  const log = db.bucket(":+ts-bank", json<number>());
+  const append = () =>
+    log.transact(["log/length"], ({ "log/length": length = 0 }) => ({
+      "log/length": length + 1,
+      [`log/${length}`]: 0,
+    }));
+  const results = await Promise.all(Array.from({ length: 5 }, append));
+  deepEqual(results.map((it) => it["log/length"]).sort(), [1, 2, 3, 4, 5]);
+  const entries = await log.snapshot([..."012345"].map((index) => `log/${index}`));
+  deepEqual(values(entries), [0, 0, 0, 0, 0, undefined]);
+});
+
+test("a lost response commits nothing twice", async () => {
+  const network = new FaultyNetwork();
+  let calls = 0;
+  function pay() {
+    network.loseResponseTo = "/v1/commit/%3a%2bts-bank";
+    return network.db.bucket(":+ts-bank", json<number>()).transact(["lost/a", "lost/b"], (now) => {
+      calls++;
+      return { "lost/a": (now["lost/a"] ?? 0) - 1, "lost/b": (now["lost/b"] ?? 0) + 1 };
+    });
+  }
+  // Both keys are absent, so no version protects a second attempt.
+  await rejects(pay(), dynamo.OutcomeUnknownError);
+  await pay();
+  deepEqual([network.loseResponseTo, calls], ["", 2]);
+  deepEqual(values(await bank.snapshot(["lost/a", "lost/b"])), [-2, 2]);
 });
 
 test("counter", async () => {

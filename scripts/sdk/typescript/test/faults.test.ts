@@ -1,7 +1,7 @@
 // Concurrent writers, while one node is killed and then another is paused.
 
 import { deepEqual, equal, rejects } from "node:assert/strict";
-import { randomUUID } from "node:crypto";
+import { randomInt, randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
@@ -61,13 +61,41 @@ function cart(name: string): Workload {
   );
 }
 
+/** Each transfer moves money between two accounts, and adds its item to a log in the same commit. */
+async function transfers(): Promise<Workload> {
+  type Transfer = [item: string, payer: string, payee: string];
+  const open = (it: Client) => it.bucket(":+ts-faults", json<number | Transfer[]>());
+  const accounts = ["acme/0", "acme/1", "acme/2"];
+  const keys = ["acme/log", ...accounts];
+  await open(reader).commit(
+    keys.map((key, index) => ({ op: "put", key, value: index ? 100 : [] })),
+  );
+  const write = (item: string) =>
+    open(db).transact(keys, (now) => {
+      const total = accounts.reduce((sum, account) => sum + Number(now[account]), 0);
+      equal(total, 300, "a snapshot shows part of a transfer");
+      const index = randomInt(3);
+      const [payer, payee] = [`acme/${index}`, `acme/${(index + 1) % 3}`];
+      const log: Transfer[] = [...(now["acme/log"] as Transfer[]), [item, payer, payee]];
+      return { [payer]: Number(now[payer]) - 1, [payee]: Number(now[payee]) + 1, "acme/log": log };
+    });
+  return new Workload(write, async () => {
+    const [stored, ...balances] = (await open(reader).snapshot(keys)).map((entry) => entry.value);
+    const log = stored as Transfer[];
+    const balance = (it: string) =>
+      log.reduce((sum, [, payer, payee]) => sum + +(it === payee) - +(it === payer), 100);
+    deepEqual(balances, accounts.map(balance), "a transfer was applied in part");
+    return log.map(([item]) => item);
+  });
+}
+
 test("no write is lost or applied twice", async () => {
   const counts = (it: Client) => it.typed("@ts-faults", strict).hash("k");
   const increments = new Workload(
     (item) => counts(db).increment(item),
     async () => [...(await counts(reader).fields())].flatMap(([item, n]) => Array(+n).fill(item)),
   );
-  const workloads = [cart("ts-faults"), cart(":ts-faults"), increments];
+  const workloads = [cart("ts-faults"), cart(":ts-faults"), increments, await transfers()];
   const done = new AbortController();
   const writers = [...workloads, ...workloads].map((workload) => workload.run(done.signal));
   try {

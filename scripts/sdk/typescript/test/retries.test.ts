@@ -18,10 +18,17 @@ import {
 import { all } from "./real-nodes.js";
 import "./arguments.js";
 import "./batches.js";
+import "./commits.js";
 import "./deadlines.js";
 import "./failover.js";
 import "./options.js";
 
+const etag = '"1-a"';
+const success = JSON.stringify({
+  results: [1],
+  etags: [etag],
+  objects: [{ key: "k", context: "c", etag, siblings: [{ value: "dg==" }] }],
+});
 const calls = {
   get: (db: Client) => db.bucket("b", text).get("k"),
   put: (db: Client) => db.bucket("b", text).put("k", "v"),
@@ -30,6 +37,22 @@ const calls = {
   overwrite: (db: Client) => db.bucket(":b", text).put("k", "v"),
   create: (db: Client) => db.bucket(":b", text).put("k", "v", { onlyIf: "absent" }),
   update: (db: Client) => db.bucket(":b", text).update("k", () => "v"),
+  "grouped put": (db: Client) => db.bucket("+b", text).put("k", "v"),
+  "grouped overwrite": (db: Client) => db.bucket(":+b", text).put("k", "v"),
+  snapshot: (db: Client) => db.bucket(":+b", text).snapshot(["k"]),
+  commit: (db: Client) =>
+    db.bucket(":+b", text).commit([
+      { op: "put", key: "k/a", value: "v", onlyIf: "absent" },
+      { op: "check", key: "k", onlyIf: { etag } },
+    ]),
+  "versioned commit": (db: Client) =>
+    db.bucket(":+b", text).commit([
+      { op: "put", key: "k/a", value: "v" },
+      { op: "delete", key: "k", onlyIf: { etag } },
+    ]),
+  check: (db: Client) =>
+    db.bucket(":+b", text).commit([{ op: "check", key: "k", onlyIf: "absent" }]),
+  transact: (db: Client) => db.bucket(":+b", text).transact(["k"], () => ({ k: "v" })),
 };
 
 type Case = { call: keyof typeof calls; responses: string[]; attempts: number[]; outcome: string };
@@ -40,7 +63,7 @@ function responseFor(step: string): string {
   const [status, code] = ({ ok: "200", busy: "503 overloaded" }[step] ?? step).split(" ");
   let [headers, body] = ["Location: /", "<html>"];
   if (step === "ok") {
-    [headers, body] = ['Dynamo-Context: c\r\nDynamo-Receipt: r\r\nETag: "1-a"', '{"results": [1]}'];
+    [headers, body] = ['Dynamo-Context: c\r\nDynamo-Receipt: r\r\nETag: "1-a"', success];
   } else if (code) {
     const type = `urn:dynamo:problem:${code}`;
     body = JSON.stringify({ type, retry_after_ms: step === "busy" ? 1e6 : 0 });
