@@ -135,11 +135,12 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
             pages::run_shell(workspace, cluster, "docs/use/changes.md")?;
             say("Changes: the search index follows its bucket, and begins again after 410");
             pages::run_shell(workspace, cluster, "docs/use/keys.md")?;
-            say("Keys: the time series and the secondary index work");
+            pages::run_python(workspace, cluster, "docs/use/keys.md")?;
+            say("Keys: the orders, the checkout and the secondary index work");
         }
         run_carts(workspace, cluster, &installed, Scheme::Http)?;
         if find_program("python3").is_some() {
-            pages::run_python(workspace, cluster)?;
+            pages::run_python(workspace, cluster, "docs/use/python.md")?;
             say("Python: the library's page prints what it shows");
         }
         if find_program("npm").is_some() {

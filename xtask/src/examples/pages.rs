@@ -9,7 +9,6 @@ use crate::scratch_cluster::Cluster;
 use crate::sdk;
 use crate::workspace::{Workspace, output_of};
 
-const PYTHON_PAGE: &str = "docs/use/python.md";
 const TYPESCRIPT_PAGE: &str = "docs/use/typescript.md";
 /// The node of a local cluster that the pages ask.
 const ADDRESS: &str = "127.0.0.1:8101";
@@ -35,8 +34,8 @@ pub(super) fn run_shell(workspace: &Workspace, cluster: &Cluster, path: &str) ->
     Ok(())
 }
 
-pub(super) fn run_python(workspace: &Workspace, cluster: &Cluster) -> Result<()> {
-    let code = code_of(workspace, cluster, PYTHON_PAGE, "python\n")?;
+pub(super) fn run_python(workspace: &Workspace, cluster: &Cluster, path: &str) -> Result<()> {
+    let code = code_of(workspace, cluster, path, "python\n")?;
     must_print(sdk::python(workspace)?.args(["-c", &code]), &expected(&code, "print(", " # "))
 }
 
