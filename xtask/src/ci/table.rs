@@ -117,6 +117,7 @@ fn gate() -> Vec<Check> {
         function(Simulations, "regressions", simulate::regressions).after(&[Build::Simulator]),
         seeds(1, 300),
         seeds(FIRST_FEED_SEED, 100),
+        transaction_seeds(1, 40),
     ]
 }
 
@@ -129,6 +130,8 @@ fn protocol_group() -> Vec<Check> {
         seeds(1, 1_000),
         seeds(FIRST_FEED_SEED, 1_000),
         seeds(1_001, 1_000),
+        transaction_seeds(41, 400),
+        transaction_seeds(FIRST_FEED_SEED, 100),
         command(Simulations, "simulate --one-bad-node --runs 1100")
             .named("seeds with one bad node")
             .after(&[Build::Simulator]),
@@ -237,6 +240,12 @@ fn scenario(step: &str, name: &str) -> Check {
 fn seeds(first: u64, runs: u64) -> Check {
     command(Simulations, &format!("simulate --first-seed {first} --runs {runs}"))
         .named(&format!("seeds {first} to {}", first + runs - 1))
+        .after(&[Build::Simulator])
+}
+
+fn transaction_seeds(first: u64, runs: u64) -> Check {
+    command(Simulations, &format!("simulate --transactions --first-seed {first} --runs {runs}"))
+        .named(&format!("seeds {first} to {} with transactions", first + runs - 1))
         .after(&[Build::Simulator])
 }
 

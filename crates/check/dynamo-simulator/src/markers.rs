@@ -270,6 +270,20 @@ markers! {
     LedgerDamaged = "linearizable: damaged ledger", at_least 50;
     /// The row of a linearizable key was damaged.
     LinearizableDamaged = "linearizable: damaged row", at_least 50;
+    /// A seed had the theme of transactions. The markers below count per thousand such seeds.
+    TransactionsSeed = "seed with transactions", at_least 0;
+    /// The whole history of the group was judged.
+    GroupJudged = "transactions: whole history judged", at_least 900;
+    /// A commit succeeded.
+    Committed = "transactions: commit", at_least 10000;
+    /// A commit succeeded when it was sent again.
+    CommitResent = "transactions: resent commit", at_least 1000;
+    /// A condition of a commit did not hold.
+    CommitRejected = "transactions: rejected commit", at_least 10000;
+    /// The outcome of a write was unknown.
+    CommitUnknown = "transactions: outcome unknown", at_least 1000;
+    /// A snapshot was answered.
+    Snapshot = "transactions: snapshot", at_least 10000;
     /// A seed had the theme of a long life. The markers below count per thousand such seeds.
     LongLifeSeed = "seed with a long life", at_least 0;
     /// A cluster came to rest after an episode, and served every key.
@@ -356,7 +370,7 @@ impl Markers {
     /// waived.
     pub fn too_rare(&self, runs: u64) -> impl Iterator<Item = (Marker, u64, u64)> + '_ {
         Marker::ALL.iter().filter_map(move |marker| {
-            let themes = [Marker::LongLifeSeed, Marker::LinearizableSeed];
+            let themes = [Marker::LongLifeSeed, Marker::TransactionsSeed, Marker::LinearizableSeed];
             let theme = themes.into_iter().find(|theme| theme < marker);
             let runs = match theme.map(|theme| self.count(theme)) {
                 None => runs,

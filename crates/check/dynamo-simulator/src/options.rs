@@ -12,7 +12,7 @@ use dynamo_checker::history::HostIndex;
 use dynamo_checker::random::Stream;
 use dynamo_protocol::{BudgetConfig, Timing};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
-use dynamo_types::{Format, Limits, PartitionCount, Replication};
+use dynamo_types::{Bucket, Format, Limits, PartitionCount, Replication};
 
 use crate::disk::DiskKnobs;
 use crate::network::NetworkKnobs;
@@ -227,6 +227,24 @@ impl SeedOptions {
     pub(crate) fn possible_sizes(&self) -> Vec<Replication> {
         let others = self.resizes.clone().into_iter().flatten();
         others.filter_map(|n| Replication::new(n).ok()).chain([self.replication]).collect()
+    }
+
+    /// Whether the clients use grouped buckets.
+    pub(crate) fn has_groups(&self) -> bool {
+        self.theme == Some(Theme::Transactions)
+    }
+
+    /// The bucket with this name, or its grouped form.
+    pub(crate) fn bucket(&self, name: &str) -> Bucket {
+        let (kind, rest) = name.split_at(name.rfind(['@', ':']).map_or(0, |at| at + 1));
+        let plus = if self.has_groups() { "+" } else { "" };
+        Bucket::parse([kind, plus, rest].concat()).expect("a good name")
+    }
+
+    /// The key with this number. A grouped bucket has two groups.
+    pub(crate) fn key(&self, stem: &str, number: usize) -> String {
+        let group = if self.has_groups() { ["g/", "g/", "h/"][number % 3] } else { "" };
+        format!("{group}{stem}{number}")
     }
 
     pub(crate) fn remove_faults(&mut self, classes: &[FaultClass]) {

@@ -51,6 +51,8 @@ pub enum Theme {
     LongLife,
     /// Operators keep changing N, while lost messages and slow anti-entropy leave replicas behind.
     Resizing,
+    /// Like `Linearizable`, with commits and snapshots, and in grouped buckets. No seed draws this theme.
+    Transactions,
 }
 
 /// Themes take turns, so that a small batch has each. The other seeds of a round have none.
@@ -184,6 +186,18 @@ impl Theme {
                 shape_linearizable_cluster(options, random);
                 draw_linearizable_faults(options, random);
                 shorten(options);
+            }
+            Self::Transactions => {
+                if random.chance(250) {
+                    use_typed_values(options, random);
+                }
+                Self::Linearizable.arrange(options);
+                if options.workload.updates_per_mille > 0 {
+                    options.remove_faults(&[Fault::DamagedRow]);
+                }
+                (options.programs, options.partitions) =
+                    (Programs::New, draw_partitions(random, &[16]));
+                (options.workload.clients, options.workload.keys_per_bucket) = (2, 4);
             }
             Self::Growth => {
                 (options.zones, options.expiry, options.programs) = (None, None, Programs::New);

@@ -38,6 +38,7 @@ pub(super) enum Sender {
         entry_knew: u64,
     },
     Linearizable(linearizable::Pending),
+    Teller(usize),
     Follower(usize),
     RangeReader(Box<ranges::Pending>),
     /// The native clients, which asked for the node's time at this instant.
@@ -49,7 +50,9 @@ impl Sender {
     pub(super) fn is_client(&self) -> bool {
         matches!(
             self,
-            Self::Client { .. } | Self::Linearizable(linearizable::Pending { client: Some(_), .. })
+            Self::Client { .. }
+                | Self::Teller(_)
+                | Self::Linearizable(linearizable::Pending { client: Some(_), .. })
         )
     }
 }
@@ -122,7 +125,8 @@ impl Cluster {
 
     pub(super) fn answer_arrives(&mut self, attempt: u64, answer: Answer) {
         let Attempt { ref sender, host, .. } = self.attempts[&attempt];
-        if let Sender::Client { .. } | Sender::Linearizable(_) | Sender::RangeReader(_) = sender {
+        if sender.is_client() || matches!(sender, Sender::Linearizable(_) | Sender::RangeReader(_))
+        {
             self.trace.line(self.now, || format!("attempt {attempt} gets {answer:?}"));
         }
         match sender.clone() {
@@ -132,6 +136,7 @@ impl Cluster {
                 self.changing_put_answered(attempt, number, entry_knew, &answer);
             }
             Sender::Linearizable(pending) => self.call_answered(attempt, pending, &answer),
+            Sender::Teller(client) => return self.teller_answered(client, attempt, answer),
             Sender::Follower(follower) => self.follower_answered(follower, attempt, &answer),
             Sender::RangeReader(pending) => self.page_answered(*pending, &answer),
             Sender::ClockReader(asked) => self.time_answered(host, asked, &answer),

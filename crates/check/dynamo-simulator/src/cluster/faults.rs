@@ -397,7 +397,7 @@ impl Cluster {
         });
         // As on a real node whose `limits.collection_bytes_max` is not set.
         options.collection_bytes_max = Some(self.config.limits.value_bytes_max);
-        let is_linearizable = self.options.theme == Some(Theme::Linearizable);
+        let is_linearizable = self.has_linearizable_theme();
         options.long_work =
             self.options.long_work_time.map(|_| super::long_work::settings(is_linearizable));
         options.interpreter = Some(Arc::new(ToyInterpreter));

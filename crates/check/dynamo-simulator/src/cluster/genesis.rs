@@ -39,6 +39,7 @@ impl Cluster {
         let nodes: Vec<NodeId> = (0..options.nodes).map(id).map(NodeId).collect();
         let (config, spares) = configure(&options, &nodes, &mut random);
         let mut buckets = buckets(options.replication, &mut random);
+        buckets.iter_mut().for_each(|of| of.bucket = options.bucket(&of.bucket.to_string()));
         if options.theme == Some(Theme::Sessions) {
             keep_last_write_wins(&mut buckets);
         }
@@ -234,7 +235,7 @@ fn name_keys(options: &SeedOptions, buckets: &[WorkloadBucket]) -> Vec<PlacedKey
     let mut keys = Vec::new();
     for (index, of) in buckets.iter().enumerate() {
         for number in 0..options.workload.keys_per_bucket {
-            let name = object(of.bucket.clone(), format!("k{number}"));
+            let name = object(of.bucket.clone(), options.key("k", number.into()));
             let partition = options.partitions.partition_of(Position::of_object(&name));
             keys.push(PlacedKey { name, bucket: index, partition });
         }

@@ -1,11 +1,11 @@
-//! Clients of linearizable buckets, who work beside the ordinary ones in one theme.
+//! Clients of linearizable buckets, who work beside the ordinary ones in two themes.
 //!
 //! They never send a request again. A client that loses patience goes on to its next request, and a
 //! late answer still enters the history.
 //!
 //! `requests` draws what they ask, and `answers` reads the replies. `media` damages rows within the
 //! limits of the promise. `audit` examines the healed cluster, and `verdicts` judges the run. `locks`
-//! serves the theme of a long life.
+//! serves the theme of a long life. In the theme of `transactions`, most clients send those instead.
 //!
 //! Each key's history must be linearizable, with growing version numbers, except after a plan was
 //! forced on its partition. No value may expire more than 1.1 s early unless a clock is wrong, and no
@@ -19,6 +19,7 @@ mod audit;
 mod locks;
 mod media;
 mod requests;
+mod transactions;
 mod verdicts;
 
 use core::time::Duration;
@@ -27,8 +28,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use dynamo_checker::history::HostIndex;
 use dynamo_checker::linearizability::Call;
 use dynamo_checker::random::Stream;
+use dynamo_checker::transactions::Teller;
 use dynamo_messages::LINEARIZABLE_FROM;
-use dynamo_types::{Bucket, Instant, ObjectName, PartitionId};
+use dynamo_types::{Instant, ObjectName, PartitionId};
 use dynamo_versioning::{Dot, Sibling};
 
 use super::attempts::Sender;
@@ -61,6 +63,9 @@ pub(super) struct Linearizable {
     forced_at: Option<Instant>,
     /// What the healed cluster has failed to forget.
     remnant: Option<String>,
+    /// The requests of the tellers, by attempt.
+    transactions: BTreeMap<u64, transactions::Sent>,
+    wrong_total: Option<String>,
 }
 
 #[derive(Debug)]
@@ -82,6 +87,7 @@ struct Client {
     attempt: u64,
     /// What it has last learned of each key.
     known: [Known; SORTS.len()],
+    teller: Option<Teller>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -109,8 +115,8 @@ impl Linearizable {
 }
 
 impl Cluster {
-    fn has_linearizable_theme(&self) -> bool {
-        self.options.theme == Some(Theme::Linearizable)
+    pub(super) fn has_linearizable_theme(&self) -> bool {
+        matches!(self.options.theme, Some(Theme::Linearizable | Theme::Transactions))
     }
 
     pub(super) fn declare_linearizable_keys(&mut self) {
@@ -122,8 +128,7 @@ impl Cluster {
         sorts.rotate_left(random.index(SORTS.len()));
         for (number, sort) in sorts.into_iter().enumerate() {
             let bucket = if sort == Sort::Object { ":locks" } else { "@:locks" };
-            let bucket = Bucket::parse(bucket).expect("a good name");
-            let name = object(bucket, format!("{KEY_PREFIX}{number}"));
+            let name = object(self.options.bucket(bucket), self.options.key(KEY_PREFIX, number));
             let partition = self.partition_of(&name);
             self.linearizable.keys.push(KeyHistory { name, partition, sort, calls: Vec::new() });
         }
@@ -133,14 +138,20 @@ impl Cluster {
         if !self.has_linearizable_theme() {
             return;
         }
-        self.markers.hit(Marker::LinearizableSeed);
+        let has_groups = self.options.has_groups();
+        self.markers.hit(if has_groups {
+            Marker::TransactionsSeed
+        } else {
+            Marker::LinearizableSeed
+        });
         let seed = self.options.seed;
         let mut random = Stream::new(seed, "linearizable");
         // The keys have taken the first draw.
         random.index(SORTS.len());
         let think_max = Duration::from_millis(random.magnitude(150, 1_000));
         let hosts: Vec<HostIndex> = self.host_indices().collect();
-        for client in 0..4 + random.index(3) {
+        for client in 0..4 + random.index(3) + 2 * usize::from(has_groups) {
+            let teller = (has_groups && client % 4 != 3).then(|| self.new_teller(client));
             self.linearizable.clients.push(Client {
                 random: Stream::new(seed, &format!("linearizable client {client}")),
                 think_max,
@@ -148,6 +159,7 @@ impl Cluster {
                 key: 0,
                 attempt: 0,
                 known: Default::default(),
+                teller,
             });
             self.schedule(Duration::ZERO, Happening::LinearizableClientWakes { client, after: 0 });
         }
@@ -177,7 +189,8 @@ impl Cluster {
         }
         let (host, key) = (state.host, state.key);
         let ask = Ask::draw(&mut state.random, self.linearizable.keys[key].sort, &state.known[key]);
-        let after = self.begin_call(Some(client), host, key, &ask);
+        let after = self.begin_transaction(client, host);
+        let after = after.unwrap_or_else(|| self.begin_call(Some(client), host, key, &ask));
         self.linearizable.clients[client].attempt = after;
         let patience = self.options.workload.patience;
         self.schedule(patience, Happening::LinearizableClientWakes { client, after });

@@ -51,10 +51,10 @@ impl Cluster {
         if self.options.workload.updates_per_mille == 0 {
             return;
         }
-        let buckets = [Bucket::redis(0), Bucket::plain_or_typed("@carts").expect("a good name")];
+        let buckets = [Bucket::redis(0), self.options.bucket("@carts")];
         let mut random = Stream::new(self.options.seed, "typed keys");
         for number in 0..USES.len() {
-            let name = object(random.pick(&buckets).clone(), format!("k{number}"));
+            let name = object(random.pick(&buckets).clone(), self.options.key("k", number));
             self.evidence.typed_keys.push(TypedKey::new(name, self.options.settling_period));
         }
         self.fill_dormant_key();

@@ -39,8 +39,11 @@ pub(crate) struct Arguments {
     /// Give every seed the theme of sessions in last-write-wins buckets.
     #[arg(long, global = true, conflicts_with_all = ["linearizable", "long_life"])]
     pub(crate) sessions: bool,
+    /// Give every seed the theme of commits and snapshots, in grouped buckets.
+    #[arg(long, global = true, conflicts_with_all = ["linearizable", "long_life", "sessions"])]
+    pub(crate) transactions: bool,
     /// Inject exactly one fault per seed, and check availability and the sequential model.
-    #[arg(long, conflicts_with_all = ["linearizable", "long_life", "sessions", "seconds"])]
+    #[arg(long, conflicts_with_all = ["linearizable", "long_life", "sessions", "transactions", "seconds"])]
     pub(crate) one_bad_node: bool,
     /// Inject this fault in every seed.
     #[arg(long, requires = "one_bad_node")]
@@ -98,11 +101,13 @@ impl Arguments {
         (self.linearizable.then_some("linearizable"))
             .or(self.long_life.then_some("long-life"))
             .or(self.sessions.then_some("sessions"))
+            .or(self.transactions.then_some("transactions"))
     }
 
     pub(crate) fn set_theme_option(&mut self, option: Option<&str>) {
-        [self.linearizable, self.long_life, self.sessions] =
-            ["linearizable", "long-life", "sessions"].map(|name| option == Some(name));
+        [self.linearizable, self.long_life, self.sessions, self.transactions] =
+            ["linearizable", "long-life", "sessions", "transactions"]
+                .map(|name| option == Some(name));
     }
 
     pub(crate) fn plan(&self) -> BatchPlan {
@@ -114,7 +119,8 @@ impl Arguments {
             stop_at_failure: !self.keep_going,
             theme: (self.linearizable.then_some(Theme::Linearizable))
                 .or(self.long_life.then_some(Theme::LongLife))
-                .or(self.sessions.then_some(Theme::Sessions)),
+                .or(self.sessions.then_some(Theme::Sessions))
+                .or(self.transactions.then_some(Theme::Transactions)),
         }
     }
 }
@@ -135,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_repeated_run_has_the_theme_of_the_first() {
-        for option in ["--linearizable", "--long-life", "--sessions"] {
+        for option in ["--linearizable", "--long-life", "--sessions", "--transactions"] {
             let first = Arguments::parse_from(["simulate", option]);
             let mut again = Arguments::parse_from(["simulate"]);
             again.set_theme_option(first.theme_option());

@@ -94,6 +94,7 @@ fn theme_of(finder: Finder) -> Option<Theme> {
         Finder::LongLives => Some(Theme::LongLife),
         Finder::Sessions => Some(Theme::Sessions),
         Finder::Resizing => Some(Theme::Resizing),
+        Finder::Transactions => Some(Theme::Transactions),
         _ => None,
     }
 }

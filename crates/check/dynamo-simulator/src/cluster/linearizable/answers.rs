@@ -54,11 +54,14 @@ impl Cluster {
         if matches!(call.action, Action::Put(..)) && call.answer().is_some_and(|it| it.has_held) {
             self.maybe_list_around(&self.linearizable.keys[pending.key].name.clone(), 200);
         }
+        self.wake_after_answer(client, attempt, call.answer().is_some());
+    }
+
+    pub(super) fn wake_after_answer(&mut self, client: usize, attempt: u64, is_answered: bool) {
         let state = &mut self.linearizable.clients[client];
         let think = state.random.duration(Duration::from_micros(100), state.think_max);
         // Clients often hurry, so that their requests meet a version that is not published yet.
-        let think =
-            if call.answer().is_some() && state.random.chance(500) { think / 100 } else { think };
+        let think = if is_answered && state.random.chance(500) { think / 100 } else { think };
         self.schedule(think, Happening::LinearizableClientWakes { client, after: attempt });
     }
 

@@ -18,7 +18,7 @@ use crate::options::FaultClass;
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Long enough for a takeover between distant sites.
-const TIMEOUT_MS: u32 = 5_000;
+pub(super) const TIMEOUT_MS: u32 = 5_000;
 const LAST_LIFETIME: Duration = Duration::from_millis(300);
 
 impl Cluster {
@@ -45,6 +45,9 @@ impl Cluster {
         self.await_departures();
         for key in 0..self.linearizable.keys.len() {
             self.use_for_the_last_time(key);
+        }
+        if self.options.has_groups() {
+            self.take_last_snapshots();
         }
         self.wait_while(WAIT_MAX, POLL_INTERVAL, Self::remnant);
     }
@@ -120,7 +123,7 @@ impl Cluster {
     /// plan or a harmed disk.
     fn is_uncollectable(&self, key: &KeyHistory, record: &Record) -> bool {
         let mut nodes = self.machines();
-        (self.forced_at(key).is_some() || !self.linearizable.harmed.is_empty())
+        (self.forced_at(key.partition).is_some() || !self.linearizable.harmed.is_empty())
             && record.siblings().iter().all(Sibling::is_tombstone)
             && !nodes.any(|node| node.has_incorporated(key.partition, record.context()))
     }

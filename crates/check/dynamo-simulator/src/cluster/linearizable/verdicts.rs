@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use dynamo_checker::linearizability::{self, End};
-use dynamo_types::{Instant, ObjectName, RequestId};
+use dynamo_types::{Instant, ObjectName, PartitionId, RequestId};
 use dynamo_versioning::Record;
 
 use super::KeyHistory;
@@ -34,9 +34,9 @@ impl Cluster {
     }
 
     /// When the promise has ended for a key, because a plan was forced on its partition.
-    pub(super) fn forced_at(&self, key: &KeyHistory) -> Option<Instant> {
+    pub(super) fn forced_at(&self, partition: PartitionId) -> Option<Instant> {
         let mut epochs = self.epochs.keys();
-        let is_forced = epochs.any(|(of, epoch)| *of == key.partition && epoch.force.is_some());
+        let is_forced = epochs.any(|(of, epoch)| *of == partition && epoch.force.is_some());
         self.linearizable.forced_at.filter(|_| is_forced)
     }
 
@@ -44,6 +44,9 @@ impl Cluster {
     pub(crate) fn judge_linearizable_keys(&mut self) -> Result<(), Failure> {
         if !self.has_linearizable_theme() {
             return Ok(());
+        }
+        if self.options.has_groups() {
+            self.judge_transactions()?;
         }
         let published = self.published_requests();
         for key in &self.linearizable.keys {
@@ -53,7 +56,7 @@ impl Cluster {
                 in_doubt.filter(|call| published.contains(&request_id(call.client.into())));
             self.markers.hit_times(Marker::UnknownApplied, applied.count() as u64);
             let (is_forced, is_left) =
-                (self.forced_at(key).is_some(), self.rows_of(key).next().is_some());
+                (self.forced_at(key.partition).is_some(), self.rows_of(key).next().is_some());
             self.markers.hit_if(Marker::HistoryExcused, is_forced);
             self.markers.hit_if(Marker::HistoryJudged, !is_forced);
             self.markers.hit(if is_left { Marker::TombstoneExcused } else { Marker::KeyForgotten });
@@ -77,7 +80,7 @@ impl Cluster {
     ) -> Result<u64, Failure> {
         let failure =
             |why| Failure::new(HISTORIES, format!("{} in {}: {why}", key.name, key.partition));
-        let (mut calls, forced_at) = (key.calls.clone(), self.forced_at(key));
+        let (mut calls, forced_at) = (key.calls.clone(), self.forced_at(key.partition));
         for call in &mut calls {
             if call.answer().is_some_and(|answer| forced_at.is_some_and(|at| answer.at >= at)) {
                 call.end = End::Unknown;
