@@ -7,6 +7,19 @@
 //! Counting by replica set is safe only if all changes that the cursor has yet to report were logged by the
 //! present sets. A cursor therefore records the [`Layout`] when it is made, and when it has read all logs to
 //! their ends without a loss. Under any other layout, it counts all its losses as if they were in one set.
+//!
+//! A layout is the same if its plan or its partition configurations are. The coordinator may know only an
+//! outdated version of either, so a match decides just one page, and the cursor keeps its losses and its
+//! positions in the silent members' logs. It records the part that differs only once the members have confirmed
+//! the part that matches:
+//!
+//! - A move begins with a new plan, which a single member may know. So all members must confirm a plan.
+//! - A move needs the votes of a majority of its set, and a vote changes the voter's configuration. So a
+//!   majority of each set confirms the configurations. A member whose log is lost may have forgotten its
+//!   vote, and does not count.
+//!
+//! The plan has one gap. A driver that has missed the latest plan may complete a move of an earlier one, which
+//! the others then undo. A cursor that reads no page in between takes the new epochs for those of a replaced disk.
 
 mod cursor;
 mod layout;
@@ -24,6 +37,7 @@ use dynamo_types::{Key, NodeId};
 use cursor::Track;
 pub use cursor::{Cursor, CursorKey};
 pub use layout::Layout;
+use layout::shortened;
 
 /// The members and the removed nodes, as the coordinator of a page knows them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -90,7 +104,8 @@ impl Roster {
         &self.members
     }
 
-    /// Equal rosters have equal digests.
+    /// Equal rosters have equal digests. It leaves out the partition configurations, in which the members
+    /// keep differing for as long as a replaced disk causes new epochs.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let mut hasher = blake3::Hasher::new();
@@ -99,9 +114,24 @@ impl Roster {
             hasher.update(&node.0.to_be_bytes());
         }
         if let Some(layout) = &self.layout {
-            hasher.update(&layout.id.to_be_bytes());
+            hasher.update(&layout.id.plan.to_be_bytes());
         }
-        u64::from_be_bytes(*hasher.finalize().as_bytes().first_chunk().expect("32 bytes"))
+        shortened(hasher.finalize())
+    }
+
+    /// Like [`digest`](Self::digest), but it also covers the partition configurations.
+    #[must_use]
+    pub fn exact_digest(&self) -> u64 {
+        let configurations = self.layout.as_ref().map_or(0, |it| it.id.configurations);
+        shortened(blake3::hash(
+            [self.digest(), configurations].map(u64::to_be_bytes).as_flattened(),
+        ))
+    }
+
+    /// The digest that a member must share before its answer may advance this cursor.
+    #[must_use]
+    pub fn digest_for(&self, cursor: &Cursor) -> u64 {
+        if cursor.relies_on_configurations(self) { self.exact_digest() } else { self.digest() }
     }
 }
 
@@ -116,13 +146,21 @@ impl Cursor {
     /// Whether this cursor may count its losses by the replica sets of this layout.
     #[must_use]
     pub fn has_layout(&self, layout: &Layout) -> bool {
-        self.layout == Some(layout.id)
+        self.layout.is_some_and(|id| {
+            id.plan == layout.id.plan || id.configurations == layout.id.configurations
+        })
+    }
+
+    /// Whether the roster has this cursor's layout, but under another plan.
+    fn relies_on_configurations(&self, roster: &Roster) -> bool {
+        let layouts = self.layout.zip(roster.layout.as_ref());
+        layouts.is_some_and(|(id, layout)| self.has_layout(layout) && id.plan != layout.id.plan)
     }
 
     /// Whether the cursor has recorded a layout that the roster does not have. Either of the two may be outdated.
     #[must_use]
     pub fn contradicts(&self, roster: &Roster) -> bool {
-        self.layout.is_some() && self.layout != roster.layout.as_ref().map(|it| it.id)
+        self.layout.is_some() && roster.layout.as_ref().is_none_or(|it| !self.has_layout(it))
     }
 
     /// Whether a page on which all members are verified would lead to a better cursor.
@@ -200,7 +238,7 @@ impl Cursor {
         limit: usize,
     ) -> Result<(Merged, usize), TooManyLosses> {
         let layout = roster.layout.as_ref().filter(|it| self.is_new() || self.has_layout(it));
-        self.layout = layout.map(|it| it.id);
+        self.layout = layout.map(|it| self.layout.unwrap_or(it.id));
         // The cursor does not remember which nodes were removed, so these count in every set.
         let per_set = |nodes: &BTreeSet<NodeId>, departed: u8| {
             layout.map_or(nodes.len(), |it| it.most_in_one_set(nodes)) + usize::from(departed)
@@ -262,6 +300,12 @@ impl Cursor {
         };
         let missing: BTreeSet<NodeId> = roster.members.iter().filter(is_missing).copied().collect();
         let missing_per_set = per_set(&missing, self.departed);
+        let has_majorities = missing_per_set <= usize::from(tolerated_now);
+        if let Some(confirmed) = layout
+            && (is_whole || has_majorities && self.relies_on_configurations(roster))
+        {
+            self.layout = Some(confirmed.id);
+        }
         let missing = u32::try_from(missing.len() + usize::from(self.departed)).unwrap_or(u32::MAX);
         Ok((Merged { keys, more, missing }, missing_per_set))
     }

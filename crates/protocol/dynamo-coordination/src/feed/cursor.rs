@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! text = base64url, unpadded, of:
-//!   version 1, or version 2 and layout (8),
+//!   version 1, or version 2 and the layout's plan (8) and configurations (8),
 //!   feed (8), tolerated (1), mended (1, or 255), removed (2), departed (1),
 //!   for each member: id (8), flags (1), and if it has a position: epoch (8), number (8),
 //!   tag (12): keyed BLAKE3 of the bucket's name and all bytes before the tag
@@ -20,6 +20,7 @@ use dynamo_messages::feed::{CURSOR_BYTES_MAX, LogPosition, LogStart};
 use dynamo_types::{Bucket, NodeId};
 
 use super::Roster;
+use super::layout::LayoutId;
 
 const VERSION: u8 = 1;
 /// Only clusters of format 7 or later have layouts, so no older program meets this version.
@@ -35,7 +36,7 @@ const CLOSED: u8 = 4;
 pub struct Cursor {
     feed: u64,
     /// The id of the layout whose replica sets have logged all changes that the cursor has yet to report.
-    pub(super) layout: Option<u64>,
+    pub(super) layout: Option<LayoutId>,
     /// How many logs may be lost: the smallest F since the losses were last forgiven.
     pub(super) tolerated: u8,
     /// Set once a page has found all members verified: the smallest F since that page.
@@ -126,7 +127,8 @@ impl Cursor {
     pub fn seal(&self, key: &CursorKey, bucket: &Bucket) -> String {
         let mut bytes = Vec::from([self.layout.map_or(VERSION, |_| VERSION_WITH_LAYOUT)]);
         if let Some(layout) = self.layout {
-            bytes.put_u64(layout);
+            bytes.put_u64(layout.plan);
+            bytes.put_u64(layout.configurations);
         }
         bytes.put_u64(self.feed);
         bytes.put_slice(&[self.tolerated, self.mended.unwrap_or(NOT_MENDED)]);
@@ -160,7 +162,10 @@ impl Cursor {
         }
         let layout = match body.try_get_u8().ok()? {
             VERSION => None,
-            VERSION_WITH_LAYOUT => Some(body.try_get_u64().ok()?),
+            VERSION_WITH_LAYOUT => Some(LayoutId {
+                plan: body.try_get_u64().ok()?,
+                configurations: body.try_get_u64().ok()?,
+            }),
             _ => return None,
         };
         let mut cursor = Self {

@@ -10,17 +10,30 @@ use dynamo_types::NodeId;
 /// The replica sets of all partitions, while no partition is moving. Clones share the sets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
-    pub(super) id: u64,
+    pub(super) id: LayoutId,
     /// Each distinct set once, with its nodes in ascending order.
     sets: Arc<BTreeSet<Vec<NodeId>>>,
 }
 
+/// Two digests that a move changes, so a cursor needs only one of them to match.
+///
+/// The sets alone would not show this: if partitions move away and back, other nodes log their changes in between.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct LayoutId {
+    /// Covers the target layout and the sets. It survives the new epochs that follow a disk loss.
+    pub(super) plan: u64,
+    /// Covers all partition configurations. It survives a commit or cancel that starts no transfer.
+    pub(super) configurations: u64,
+}
+
 impl Layout {
-    /// Takes the replica set of each partition, in order, and a digest of the plan that placed them.
-    ///
-    /// If partitions move away and back, other nodes have logged their changes in between. The plan's
-    /// digest makes the result a different layout, although it has the same sets.
-    pub fn new(plan: u128, partitions: impl IntoIterator<Item = ReplicaSet>) -> Self {
+    /// Takes a digest of the target layout, a digest of all partition configurations including their sets and
+    /// epochs, and the replica set of each partition, in order.
+    pub fn new(
+        plan: u128,
+        configurations: u128,
+        partitions: impl IntoIterator<Item = ReplicaSet>,
+    ) -> Self {
         let (mut hasher, mut sets) = (blake3::Hasher::new(), BTreeSet::new());
         hasher.update(&plan.to_be_bytes());
         for set in partitions {
@@ -32,7 +45,8 @@ impl Layout {
             }
             sets.insert(nodes);
         }
-        let id = u64::from_be_bytes(*hasher.finalize().as_bytes().first_chunk().expect("32 bytes"));
+        let configurations = shortened(blake3::hash(&configurations.to_be_bytes()));
+        let id = LayoutId { plan: shortened(hasher.finalize()), configurations };
         Self { id, sets: Arc::new(sets) }
     }
 
@@ -45,4 +59,8 @@ impl Layout {
         let count = |set: &Vec<NodeId>| set.iter().filter(|node| nodes.contains(node)).count();
         self.sets.iter().map(count).max().unwrap_or(0)
     }
+}
+
+pub(super) fn shortened(hash: blake3::Hash) -> u64 {
+    u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("32 bytes"))
 }

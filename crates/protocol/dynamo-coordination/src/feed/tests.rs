@@ -141,9 +141,13 @@ fn assert_opens_only_whole(all: &Roster) {
 const FOUR: [u64; 4] = [1, 2, 3, 4];
 
 /// Nodes 3 and 4 are in one zone, so they share no replica set.
-fn in_zones(plan: u128) -> Roster {
+fn in_zones(moves: u128) -> Roster {
+    in_zones_after(moves, moves)
+}
+
+fn in_zones_after(plans: u128, epochs: u128) -> Roster {
     let sets = [[1, 2, 3], [1, 2, 4]].map(|set| ReplicaSet::new(&set.map(NodeId)).unwrap());
-    roster(&FOUR, &[]).with_layout(Some(Layout::new(plan, sets)))
+    roster(&FOUR, &[]).with_layout(Some(Layout::new(plans, epochs, sets)))
 }
 
 fn survives(cursor: &Cursor, roster: &Roster, lost: &[u64]) -> bool {
@@ -161,6 +165,28 @@ fn losses_count_by_replica_set_only_under_the_cursors_layout() {
     assert!(!survives(&cursor, &in_zones(0), &[1]));
     assert!(!survives(&cursor, &in_zones(1), &[]), "the partitions may have moved away and back");
     assert!(!survives(&cursor, &roster(&FOUR, &[]), &[]), "partitions are moving");
+}
+
+#[test]
+fn a_cursor_records_a_new_plan_or_new_epochs_only_after_enough_members_confirm_the_other() {
+    let mut cursor = Cursor::now(7, &in_zones(0));
+    missing_in(&mut cursor, &in_zones(0), &answers(&FOUR, |_, _| {}));
+    let (replanned, renewed) = (in_zones_after(1, 0), in_zones_after(0, 1));
+    assert_eq!(renewed.digest_for(&cursor), in_zones(0).digest());
+    assert_eq!(replanned.digest_for(&cursor), replanned.exact_digest());
+    assert_ne!(replanned.exact_digest(), in_zones(1).exact_digest());
+    for (roster, page, is_confirmed) in [
+        (&replanned, answers(&[1, 2], |_, _| {}), true),
+        (&replanned, answers(&[1, 3], |_, _| {}), false),
+        (&replanned, answers(&[1, 2, 3], |member, page| page.is_lost = member == 1), false),
+        (&renewed, answers(&FOUR, |member, page| page.is_lost = member == 3), true),
+        (&renewed, answers(&[1, 2, 3], |_, _| {}), false),
+    ] {
+        let mut cursor = cursor.clone();
+        assert!(survives(&cursor, roster, &[3, 4]));
+        assert!(missing_in(&mut cursor, roster, &page).is_some());
+        assert_eq!(cursor.contradicts(&in_zones(1)), !is_confirmed, "{page:?}");
+    }
 }
 
 #[test]

@@ -4,9 +4,11 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use dynamo_checker::history::HostIndex;
+use dynamo_membership::WantedLayout;
 use dynamo_messages::feed::{FeedPage, FeedRefusal, FeedRequest, FeedSetting};
 use dynamo_messages::{Failure, PeerMessage, Reply, Request, RequestExtras};
 use dynamo_protocol::{Column, StoreWrite, rows};
+use dynamo_ring::ReplicaSet;
 use dynamo_simulator::disk::Crash;
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::reverts;
@@ -730,9 +732,92 @@ fn a_node_that_has_missed_a_plan_does_not_end_a_later_cursor() {
     script.await_rest_of(&[1, 2, 4, 5].map(node), AT_REST);
     let mut follower = Follower(FeedRequest::new(bucket(), None));
     assert!(follower.page(&mut script, node(1)).unwrap().has_quorum);
-    let refusal = follower.page(&mut script, zone()[0]).unwrap_err();
-    assert!(matches!(*refusal, Reply::Failed(Failure::Overloaded { .. })), "{refusal:?}");
+    assert!(!follower.page(&mut script, zone()[0]).unwrap().has_quorum);
     assert!(follower.page(&mut script, node(2)).unwrap().has_quorum);
+}
+
+/// Isolates a zone, and takes a cursor that counts both of its logs as lost.
+fn follow_without_zone(script: &mut Script) -> Follower {
+    Follower::new(script);
+    script.wait(3 * SECOND);
+    isolate_zone(script, true);
+    script.wait(10 * SECOND);
+    let mut follower = Follower(FeedRequest::new(bucket(), None));
+    assert_eq!(follower.read(script, node(1)), (named([]), 2));
+    follower
+}
+
+#[test]
+fn a_commit_and_a_cancel_that_move_nothing_keep_a_cursor_while_a_zone_is_down() {
+    let mut script = in_three_zones(Programs::New);
+    let mut awake = follow_without_zone(&mut script);
+    let mut asleep = awake.clone();
+    let weights = [1, 2, 3, 4, 5, 6].map(|number| script::reweight(node(number), 2));
+    committed(&script.change(node(1), &weights));
+    put_all(&mut script, &[node(1)], &keys("committed", 20));
+    assert_eq!(awake.read(&mut script, node(2)), (BTreeSet::from_iter(keys("committed", 20)), 2));
+    let reply = script.cancel(node(1));
+    assert!(!matches!(reply, Reply::Failed(_)), "{reply:?}");
+    put_all(&mut script, &[node(1)], &keys("cancelled", 20));
+    assert_eq!(awake.read(&mut script, node(4)), (BTreeSet::from_iter(keys("cancelled", 20)), 2));
+    assert_eq!(asleep.read(&mut script, node(5)).0.len(), 40);
+
+    // The cursor has recorded the last plan, so it also survives the new epochs that new disks cause.
+    isolate_zone(&mut script, false);
+    script.wait(10 * SECOND);
+    zone().into_iter().for_each(|host| wipe(&mut script, host));
+    script.write(node(1), "last", "value", &[]);
+    assert!(awake.read(&mut script, node(1)).0.contains("last"));
+}
+
+#[test]
+fn a_coordinator_that_has_missed_a_move_away_and_back_does_not_hide_it_from_a_cursor() {
+    let mut script = in_three_zones(Programs::New);
+    let mut follower = Follower::new(&mut script);
+    let moved = script.partition_of("k");
+    let (before, holders) = (script.register(node(1), moved), script.replica_set(node(1), moved));
+    let stale = zone().into_iter().find(|host| !holders.contains(host)).unwrap();
+    let others = Vec::from_iter(script.hosts().into_iter().filter(|host| *host != stale));
+    let flows = others.iter().map(|from| (*from, stale, Traffic::Configurations));
+    script.faults().lost_messages.extend(flows);
+    // A planner need not restore the very same sets, so the script makes the target layouts.
+    let set_of = |id| script.register(node(1), id).current;
+    let back = Vec::from_iter(script.partitions().into_iter().map(set_of));
+    let (mut away, mut nodes) = (back.clone(), Vec::from_iter(before.current.iter()));
+    let pair = [1, 4].map(|number| script.id(node(number)));
+    nodes.retain(|id| !pair.contains(id));
+    nodes.extend(pair.into_iter().filter(|id| !before.current.contains(*id)));
+    away[usize::from(moved.0)] = ReplicaSet::new(&nodes).unwrap();
+    let away = WantedLayout::after(None, pair[0], Some(away));
+    let back = WantedLayout::after(Some(&away), pair[0], Some(back));
+    for target in [away, back] {
+        for at in [node(1), stale] {
+            script.receive(at, node(2), PeerMessage::WantedLayout { bytes: target.encode() });
+        }
+        script.wait(SECOND);
+        script.await_rest_of(&others, AT_REST);
+    }
+    assert!(script.register(node(1), moved).epoch > before.epoch);
+    assert_eq!(script.register(stale, moved), before);
+    assert!(!follower.page(&mut script, stale).unwrap().has_quorum);
+    script.faults().lost_messages.clear();
+    zone().into_iter().for_each(|host| wipe(&mut script, host));
+    assert_eq!(follower.refusal(&mut script), FeedRefusal::Lost);
+}
+
+#[test]
+fn at_most_half_of_the_members_do_not_end_a_cursor_of_another_layout() {
+    for side in [&[node(1)][..], &[node(1), node(2), node(3)]] {
+        let mut script = in_three_zones(Programs::New);
+        let mut follower = follow_without_zone(&mut script);
+        isolate_zone(&mut script, false);
+        script.wait(10 * SECOND);
+        script.split(side, true);
+        committed(&script.change(node(1), &[script::reweight(node(1), 5)]));
+        let refusal = follower.page(&mut script, node(1)).unwrap_err();
+        assert!(matches!(*refusal, Reply::Failed(Failure::Overloaded { .. })), "{refusal:?}");
+        follower.page(&mut script, node(4)).unwrap();
+    }
 }
 
 #[test]

@@ -281,7 +281,7 @@ impl Feeds<'_> {
         let cursor = follower.cursor.get_or_insert_with(|| Cursor::now(feed, &roster));
         let (began, request) = (self.base.now.monotonic, &follower.request);
         let remaining_ms = self.base.remaining_ms(began + follower.round_time);
-        let mut question = LogQuestion::new(request, feed, roster.digest(), remaining_ms);
+        let mut question = LogQuestion::new(request, feed, roster.digest_for(cursor), remaining_ms);
         let members = u32::try_from(roster.members().len()).unwrap_or(u32::MAX).max(1);
         question.limit =
             (request.limit * ENTRIES_PER_KEY / members).max(ENTRIES_MIN).min(request.limit);
@@ -369,10 +369,11 @@ impl Feeds<'_> {
             return self.reply(follower.client, reply);
         }
         // A node that is partitioned from most members may have missed the transfers that the cursor knows.
-        // It must not end the cursor, or make it forget its layout.
-        if cursor.contradicts(&round.roster)
-            && 2 * round.answers.len() < round.roster.needed().count()
-        {
+        // It must not end the cursor, or make it forget its layout. Exactly half of the members, such as one of
+        // two sites, still serve pages, but do not end the cursor either.
+        let support = (2 * round.answers.len()).cmp(&round.roster.needed().count());
+        let may_be_outdated = cursor.contradicts(&round.roster) && support.is_le();
+        if may_be_outdated && support.is_lt() {
             return self.reply(follower.client, Reply::Failed(OVERLOADED));
         }
         let (is_new, was_mended) = (cursor.is_new(), cursor.is_mended());
@@ -387,6 +388,9 @@ impl Feeds<'_> {
                     let (reached, needed) = (count(round.answers.len()), count(needed));
                     let failure = Failure::NotEnoughReplicas { reached, needed };
                     return self.reply(follower.client, Reply::Failed(failure));
+                }
+                Err(_) if may_be_outdated => {
+                    return self.reply(follower.client, Reply::Failed(OVERLOADED));
                 }
                 Err(losses) => return self.reply(follower.client, lost(&reason_of(losses))),
             };

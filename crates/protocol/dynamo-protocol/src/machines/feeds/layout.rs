@@ -9,7 +9,7 @@ use crate::machines::placement::PlacementState;
 use crate::registers::{Registers, sets_of};
 
 /// The replica sets, if all partitions are where the target layout wants them. A replaced disk causes
-/// reconfigurations that keep their sets, and these do not change the result.
+/// reconfigurations that keep their sets, and these do not count as moves.
 pub(crate) fn settled_layout(placement: &PlacementState, registers: &Registers) -> Option<Layout> {
     let (target, partitions) = (placement.target(), || registers.count().partitions());
     let is_in_place = |id| {
@@ -19,7 +19,7 @@ pub(crate) fn settled_layout(placement: &PlacementState, registers: &Registers) 
     };
     partitions().all(is_in_place).then(|| {
         let sets = partitions().map(|id| registers.register(id).current);
-        Layout::new(target.map_or(0, WantedLayout::digest), sets)
+        Layout::new(target.map_or(0, WantedLayout::digest), registers.fingerprint(), sets)
     })
 }
 

@@ -84,7 +84,8 @@ impl Feeds<'_> {
             return;
         }
         let roster = self.roster();
-        let digests = [roster.digest(), roster.with_layout(self.layout()).digest()];
+        let (plain, roster) = (roster.digest(), roster.with_layout(self.layout()));
+        let digests = [plain, roster.digest(), roster.exact_digest()];
         let copies = &self.base.replica.copies;
         let is_unchecked =
             |id: &PartitionId| copies.is_complete(*id) && copies.lacks_rollback_check(*id);
