@@ -1,6 +1,6 @@
 //! The format that introduced each message, and which nodes must know it.
 
-use dynamo_types::{Bucket, Format};
+use dynamo_types::{Bucket, Format, ObjectName};
 use dynamo_versioning::{Content, Record};
 
 use crate::attempts::{ATTEMPTS_FROM, Attempt, REPLACED_REQUESTS_FROM, RESENDING_FROM};
@@ -20,9 +20,10 @@ use crate::peer::{
     ReplicaReadReply, ReplicaScanReply,
 };
 use crate::range::{COMPACT_SCANS_FROM, RANGES_FROM};
-use crate::repair::{CATCH_UP_FROM, RepairMessage, StateMessage};
+use crate::repair::{Answer, CATCH_UP_FROM, Question, RepairMessage, StateMessage};
 use crate::revocation::REVOCATIONS_FROM;
 use crate::time_limit::TIME_LIMITS_FROM;
+use crate::transaction::GROUPS_FROM;
 
 /// The nodes that must know a format before a node may send a message of that format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +61,49 @@ impl PeerMessage {
         }
     }
 
+    /// Whether the message has the name of a grouped bucket, or answers a commit or a snapshot. An older
+    /// program cannot decode either, so this must cover every field with a bucket's name.
+    fn needs_groups(&self) -> bool {
+        let bucket = match self {
+            Self::Write(write) | Self::Patch { write, .. } => &write.name.bucket,
+            Self::Read(read) | Self::ReadSince { read, .. } => &read.name.bucket,
+            Self::Forward { mutation, .. }
+            | Self::ForwardExtended { mutation, .. }
+            | Self::ForwardWithSettings { mutation, .. } => &mutation.name.bucket,
+            Self::ForwardUpdate { update, .. }
+            | Self::ForwardUpdateWithSettings { update, .. }
+            | Self::ForwardWithAnswer { update, .. } => &update.name.bucket,
+            Self::CancelAttempt(cancellation) => &cancellation.name.bucket,
+            Self::AskCollected(question) | Self::AskOutlived { question, .. } => {
+                &question.name.bucket
+            }
+            Self::Replaced { name, .. } | Self::ReplacedRequests { name, .. } => &name.bucket,
+            Self::Scan(scan) => &scan.bucket,
+            Self::ScanBucket(scan) | Self::ScanBucketWithValues(scan) => &scan.bucket,
+            Self::ScanRange(scan) | Self::ScanRangeCompact(scan) => &scan.bucket,
+            Self::AskLog { question, .. } => &question.bucket,
+            Self::AskBucket { bucket }
+            | Self::AskMeasurements { bucket, .. }
+            | Self::AskCensus { after: Some(bucket), .. } => bucket,
+            Self::ForwardToHome { request, .. } => {
+                return request.bucket().is_some_and(Bucket::is_grouped);
+            }
+            Self::ForwardReply { reply, .. } => {
+                return matches!(
+                    reply.plain(),
+                    Reply::Committed(_) | Reply::CommitRejected { .. } | Reply::Snapshot(_)
+                );
+            }
+            Self::Census(census) => return census.sizes.iter().any(|it| it.bucket.is_grouped()),
+            Self::Buckets { entries, .. } => return entries.iter().any(|it| it.0.is_grouped()),
+            Self::LogEnds { ends, .. } => return ends.iter().any(|it| it.0.is_grouped()),
+            Self::Repair(repair) => return has_grouped_name(repair),
+            Self::Batch(batch) => return batch.parts().iter().any(Self::needs_groups),
+            _ => return false,
+        };
+        bucket.is_grouped()
+    }
+
     /// Whether the message has a bucket's row with a feed, or for another N than that of the genesis. A row's first byte is
     /// the format that introduced its layout.
     fn brings_resized_settings(&self) -> bool {
@@ -77,6 +121,13 @@ impl PeerMessage {
     /// The nodes that must know the format of this message before a node may send it.
     #[must_use]
     pub fn needs(&self) -> Needs {
+        if self.needs_groups() {
+            return match self {
+                // A client can ask for the measurements of any bucket, whatever the cluster's format.
+                Self::AskMeasurements { .. } => Needs::Link(GROUPS_FROM),
+                _ => Needs::Cluster(GROUPS_FROM),
+            };
+        }
         if let Self::ForwardToHome { request, .. } = self
             && let Request::Extended { extras, .. } = &**request
         {
@@ -266,6 +317,25 @@ impl PeerMessage {
             }) => records.iter().any(|record| any(&record.pieces)),
             _ => false,
         }
+    }
+}
+
+fn has_grouped_name(message: &RepairMessage) -> bool {
+    let is_grouped = |name: &ObjectName| name.bucket.is_grouped();
+    match message {
+        RepairMessage::Question { question: Question::Settle { offered, .. }, .. } => {
+            offered.iter().any(|(_, name)| is_grouped(name))
+        }
+        RepairMessage::Answer { answer: Answer::Settled { named, .. }, .. } => {
+            named.iter().flatten().any(is_grouped)
+        }
+        RepairMessage::State { state: StateMessage::Held { records }, .. } => {
+            records.iter().any(|(name, _)| is_grouped(name))
+        }
+        RepairMessage::State { state: StateMessage::State { records, .. }, .. } => {
+            records.iter().any(|record| is_grouped(&record.name))
+        }
+        _ => false,
     }
 }
 

@@ -4,6 +4,7 @@
 //! A bucket is on the page if any replica may have a value of it.
 
 pub mod sample;
+pub mod tally;
 
 use alloc::collections::BTreeMap;
 use alloc::vec;

@@ -18,6 +18,7 @@ mod any;
 mod candidates;
 mod cursor;
 mod groups;
+pub mod key_group;
 pub mod pacing;
 mod quorum;
 mod range;
@@ -56,7 +57,7 @@ pub struct ListPlan {
     /// Q, the number of partitions.
     pub count: PartitionCount,
     /// All partitions from the one that contains `after` to the last, each with its reachable
-    /// replicas, best first.
+    /// replicas, best first. A listing within a [key group](key_group) has only that group's partition.
     pub partitions: Vec<(PartitionId, Vec<NodeId>)>,
     /// The nodes that take only one partition in a question.
     pub older_nodes: BTreeSet<NodeId>,
@@ -128,6 +129,8 @@ pub struct List {
     /// up the first partition are asked for more.
     ahead: BTreeMap<(Position, Key), Candidate>,
     keys: Vec<ScannedKey>,
+    /// The last key up to `settled` that has no value.
+    last_deleted: Option<Key>,
     done: bool,
     effects: VecDeque<ListEffect>,
 }
@@ -163,6 +166,7 @@ impl List {
             slow: BTreeSet::new(),
             ahead: BTreeMap::new(),
             keys: Vec::new(),
+            last_deleted: None,
             done: false,
             effects: VecDeque::new(),
         };
@@ -289,6 +293,8 @@ impl List {
         }
         let ListPlan { bucket, after, .. } = &self.plan;
         let last = self.keys.last().map(|last| last.key.clone());
+        // Making up a key within a group takes a long search, so a deleted key is preferred there.
+        let last = last.or(self.last_deleted.take().filter(|_| bucket.is_grouped()));
         match last.or_else(|| cursor::key_between(bucket, *after, self.settled?)) {
             Some(next) => self.finish(Some(next)),
             None => self.fail(|reached| reached.is_some()),
@@ -375,6 +381,7 @@ impl List {
             let ((_, key), candidate) = first.remove_entry();
             let record = candidate.into_record(needed);
             if !self.plan.has_value(&record) {
+                self.last_deleted = Some(key);
                 continue;
             }
             self.keys.push(ScannedKey { key: key.clone(), record });

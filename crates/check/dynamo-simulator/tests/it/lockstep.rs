@@ -14,6 +14,7 @@ mod expiry;
 mod explains;
 pub(crate) mod feeds;
 mod gets;
+mod group_listings;
 mod heads;
 mod hints;
 mod journal_histories;

@@ -24,4 +24,5 @@ mod repair_messages;
 mod revocation_messages;
 mod round_trip;
 mod samples;
+mod transaction_messages;
 mod update_messages;

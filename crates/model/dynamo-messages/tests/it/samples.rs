@@ -234,6 +234,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(crate::revocation_messages::peer());
     messages.extend(extended_messages::peer());
     messages.extend(crate::feed_messages::peer());
+    messages.extend(crate::transaction_messages::peer());
     messages
 }
 
@@ -277,6 +278,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     requests.extend(linearizable_messages::requests());
     requests.extend(extended_messages::requests());
     requests.extend(crate::feed_messages::requests());
+    requests.extend(crate::transaction_messages::requests());
     requests
 }
 
@@ -369,6 +371,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     replies.extend(renewal_messages::replies());
     replies.extend(linearizable_messages::replies());
     replies.extend(extended_messages::replies());
+    replies.extend(crate::transaction_messages::replies());
     replies
 }
 

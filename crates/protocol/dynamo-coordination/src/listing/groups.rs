@@ -5,11 +5,11 @@ use alloc::vec::Vec;
 use dynamo_messages::listing::SCANNED_PARTITIONS_MAX;
 use dynamo_types::PartitionId;
 
-/// Each partition is in exactly one group. No group is empty, and each fits into one question.
+/// Each partition of a range read is in exactly one group. No group is empty, and each fits into one question.
 #[derive(Debug, Clone, Default)]
 pub struct PartitionGroups {
     members: Vec<Vec<PartitionId>>,
-    /// The index of each partition's group.
+    /// The index of each partition's group. Empty if the read has [only](Self::only) one partition.
     indices: Vec<u16>,
 }
 
@@ -26,6 +26,12 @@ impl PartitionGroups {
         groups
     }
 
+    /// For a range that lies in one partition.
+    #[must_use]
+    pub fn only(partition: PartitionId) -> Self {
+        Self { members: alloc::vec![alloc::vec![partition]], indices: Vec::new() }
+    }
+
     /// One partition of each group, in the order of the groups.
     pub fn representatives(&self) -> impl Iterator<Item = PartitionId> {
         self.members.iter().map(|members| members[0])
@@ -36,7 +42,12 @@ impl PartitionGroups {
     }
 
     pub(super) fn index_of(&self, partition: PartitionId) -> usize {
-        self.indices[usize::from(partition.0)].into()
+        if self.indices.is_empty() { 0 } else { self.indices[usize::from(partition.0)].into() }
+    }
+
+    /// The number of partitions in all groups.
+    pub(super) fn partition_count(&self) -> usize {
+        self.indices.len().max(1)
     }
 
     /// The groups of these partitions, in ascending order.

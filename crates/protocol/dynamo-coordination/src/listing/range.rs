@@ -7,6 +7,8 @@
 //!
 //! Partitions with the same replicas get the same questions and answers, so their progress is tracked
 //! together. A group splits if a replica refuses only some of its partitions.
+//!
+//! A range within a [key group](super::key_group) follows the same rules with a single partition.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -395,7 +397,7 @@ impl RangeList {
             }
             for partitions in packed(&groups) {
                 // The node's expected share plus three standard deviations rarely needs a second round.
-                let share = (missing * partitions.len()).div_ceil(self.plan.count.get() as usize);
+                let share = (missing * partitions.len()).div_ceil(self.groups.partition_count());
                 let wanted = (share + (9 * share).isqrt() + 2).min(missing);
                 // A stale replica counts deleted keys as live. Doubling gets it past a long run of them.
                 let wanted = u32::try_from(wanted).unwrap_or(u32::MAX).max(2 * work.last_limit);

@@ -5,8 +5,8 @@ use dynamo_membership::BucketRow;
 use dynamo_messages::feed::FEEDS_FROM;
 use dynamo_messages::patches::has_patchable;
 use dynamo_messages::{
-    ATTEMPTS_FROM, EXTRAS_FROM, LIFETIMES_FROM, LINEARIZABLE_FROM, PATCHES_FROM, RENEWALS_FROM,
-    REVOCATIONS_FROM, TYPES_FROM,
+    ATTEMPTS_FROM, EXTRAS_FROM, GROUPS_FROM, LIFETIMES_FROM, LINEARIZABLE_FROM, PATCHES_FROM,
+    RENEWALS_FROM, REVOCATIONS_FROM, TYPES_FROM,
 };
 use dynamo_types::{Bucket, BucketKind, Format, NodeId};
 use dynamo_versioning::StoredRecord;
@@ -25,6 +25,9 @@ use crate::disk::Column;
 #[must_use]
 pub fn format_of(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
     let format = format_of_value(column, key, value)?;
+    if named_bucket(column, key).is_some_and(|bucket| bucket.is_grouped()) {
+        return Some(format.max(GROUPS_FROM));
+    }
     let record = || match column {
         Column::Objects => Some(StoredRecord::decode(value).ok()?.record),
         Column::Hints => Some(Hint::decode(value)?.stored.record),
@@ -58,6 +61,19 @@ pub fn bucket_of(column: Column, key: &[u8]) -> Option<Bucket> {
         Column::Meta => return Bucket::parse(key.strip_prefix(&[BUCKET])?.to_vec()).ok(),
     };
     super::parse_object_key(&Bytes::copy_from_slice(object)).map(|(_, name)| name.bucket)
+}
+
+/// Like [`bucket_of`], and also for the rows of indexes, change logs and tails.
+fn named_bucket(column: Column, key: &[u8]) -> Option<Bucket> {
+    match (column, key) {
+        (Column::Meta, [INDEX | SORTED_INDEX | LOG_END | LOG_ENTRIES | LOG_HEADER, rest @ ..]) => {
+            Bucket::parse(rest.split(|byte| *byte == 0).next()?.to_vec()).ok()
+        }
+        (Column::Meta, [TAIL, ..]) => {
+            bucket_of(Column::Objects, &super::tails::object_of_tail(key)?)
+        }
+        _ => bucket_of(column, key),
+    }
 }
 
 fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> {
@@ -96,3 +112,36 @@ fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> 
 /// The kinds of `meta` rows that format 1 has, besides those of buckets.
 const META_1: [u8; 8] =
     [CHECKPOINT, REPORT, NAMES, JOURNAL, MEMBERS, REGISTER, LEFTOVER, WANTED_LAYOUT];
+
+#[cfg(test)]
+mod tests {
+    use dynamo_types::{Key, ObjectName, Position};
+
+    use super::*;
+    use crate::rows::logs::{log_entries_key, log_key};
+    use crate::rows::{self, tails};
+
+    #[test]
+    fn every_row_with_a_grouped_name_needs_format_7() {
+        for name in ["a", "@:a", "+a", "@+a", ":+a", "@:+a"] {
+            let (bucket, key) = (Bucket::parse(name).unwrap(), Key::new("+k").unwrap());
+            let object = rows::object_key(&ObjectName { bucket: bucket.clone(), key: key.clone() });
+            let meta = [
+                rows::bucket_key(&bucket),
+                rows::index::index_key(&bucket, Position(1), &key),
+                rows::index::sorted_index_key(&bucket, &key),
+                log_key(LOG_END, &bucket),
+                log_key(LOG_HEADER, &bucket),
+                log_entries_key(&bucket, 1),
+                tails::tail_range(&object).0,
+            ];
+            for row in meta {
+                let format = format_of(Column::Meta, &row, &Bytes::new()).unwrap();
+                assert_eq!(format == GROUPS_FROM, bucket.is_grouped(), "{row:?}");
+            }
+            let hint = [&[0; size_of::<NodeId>()], &object[..]].concat();
+            assert_eq!(named_bucket(Column::Hints, &hint).as_ref(), Some(&bucket));
+            assert_eq!(named_bucket(Column::Objects, &object), Some(bucket));
+        }
+    }
+}

@@ -138,6 +138,24 @@ fn the_work_of_a_page_depends_on_the_replica_sets_and_not_on_the_partitions() {
 }
 
 #[test]
+fn a_range_in_one_partition_asks_its_replicas_for_whole_pages_and_survives_a_restart() {
+    let mut plan = plan(1024, 100);
+    let id = plan.count.partition_of(position(&name(1)));
+    plan.partitions = vec![(id, replicas(id))];
+    let (groups, range) = (Arc::new(PartitionGroups::only(id)), KeyRange::new(Order::Ascending));
+    let mut list = RangeList::of_groups(plan, groups, range, |_| 2);
+    let [first, second] = [question(&mut list), question(&mut list)];
+    assert_eq!((&first.partitions[..], first.limit, list.poll_effect()), (&[id][..], 100, None));
+    list.restart(id, vec![NodeId(9)], 1);
+    list.answered(&Question { partitions: vec![], ..second }, reply(vec![], None));
+    list.retry();
+    let (moved, keys) = (question(&mut list), vec![key(&name(1), 1, false)]);
+    assert_eq!(moved.node, NodeId(9));
+    list.answered(&moved, reply(keys.clone(), None));
+    assert_eq!(list.poll_effect(), Some(ListEffect::Page { keys, next: None }));
+}
+
+#[test]
 fn two_replicas_may_refuse_different_partitions_of_one_group() {
     let mut list = ascending(10);
     for refused in [3, 5].map(PartitionId) {

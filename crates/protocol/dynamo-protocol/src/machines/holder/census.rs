@@ -2,7 +2,8 @@
 //!
 //! One read of the index finds the next bucket. A small bucket is counted. A large one is sampled at
 //! several places of the ring, because imports and deletions go in ring order and leave it uneven.
-//! Only records tell whether a key has a value, so a sample loads some of them.
+//! Only records tell whether a key has a value, so a sample loads some of them. A large grouped bucket
+//! cannot be sampled by position, so it gets a [`Tally`].
 //!
 //! Without the index, the census reads all records, and answers only if that ends in time.
 
@@ -12,6 +13,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_coordination::census::sample::{OwnRing, STRATA, Sample};
+use dynamo_coordination::census::tally::Tally;
 use dynamo_ledger::Version;
 use dynamo_messages::listing::BUCKET_SIZES_MAX;
 use dynamo_messages::{BucketSize, CensusReply, OperationId, PeerMessage};
@@ -21,6 +23,7 @@ use dynamo_types::{Bucket, Instant, NodeId, ObjectName, PartitionId};
 use dynamo_versioning::{Record, View};
 
 use super::records::{self, Named, RecordLoads};
+use super::unpublished::ALL_PARTITIONS;
 use super::walks::{Wait, Walk};
 use super::{Asker, Holder};
 use crate::effect::{Column, LoadId};
@@ -34,6 +37,9 @@ const COUNTED_MAX: u32 = 256;
 const STRATUM_ROWS: u32 = 128;
 /// Records that each stratum loads.
 const STRATUM_RECORDS: usize = 32;
+/// Each tally gets this fraction of the census's time, however large the buckets before it are. The buckets
+/// that have not begun at half time move to the next page.
+const TALLY_TIME_DIVISOR: u32 = 8;
 
 /// A census under way.
 #[derive(Debug)]
@@ -45,6 +51,7 @@ pub(super) struct CensusWalk {
     after: Option<Bucket>,
     stop_at: Instant,
     deadline: Instant,
+    tally_ms: u32,
     /// At most a page, and one more to show that others follow.
     sizes: BTreeMap<Bucket, BucketSize>,
     /// The first buckets of which ledgers hold unpublished values. It has the bound of `sizes`.
@@ -68,6 +75,8 @@ enum Stage {
     Counting(Bucket),
     /// Reads this stratum of a large bucket.
     Sampling(Bucket, u32),
+    /// Reads all index rows of a large grouped bucket.
+    Tallying(Bucket, Tally),
     /// Reads the records of all buckets, and goes on at this key.
     Unindexed(Bytes),
     Finished,
@@ -131,6 +140,7 @@ impl Holder<'_> {
             after,
             stop_at: self.base.deadline_in(remaining_ms / 2),
             deadline: self.base.deadline_in(remaining_ms),
+            tally_ms: remaining_ms / TALLY_TIME_DIVISOR,
             sizes: BTreeMap::new(),
             unpublished: BTreeSet::new(),
             unread: BTreeSet::new(),
@@ -150,7 +160,8 @@ impl Holder<'_> {
             census.stage = Stage::Unindexed(Bytes::new());
             first = Wait::Page(Column::Objects, (Bytes::new(), None), PAGE_ROWS);
         }
-        self.begin_walk_once_published(Walk::Census(Box::new(census)), first, remaining_ms);
+        let walk = Walk::Census(Box::new(census));
+        self.begin_walk_once_published(walk, first, ALL_PARTITIONS, remaining_ms);
     }
 
     pub(super) fn census_page_read(&mut self, census: &mut CensusWalk, page: Page<'_>) {
@@ -167,16 +178,21 @@ impl Holder<'_> {
             census.stage = Stage::Unindexed(Bytes::new());
             return;
         };
-        let Stage::Sampling(_, stratum) = census.stage else {
+        if !matches!(census.stage, Stage::Sampling(..) | Stage::Tallying(..)) {
             (census.names, census.is_at_end) = (names.into(), page.end);
             return;
-        };
+        }
         let stopped_at = names.last().filter(|_| !page.end).map(|(position, _)| *position);
         names.retain(|(position, _)| census.ring.contains(*position));
-        census.sample = match stopped_at {
-            Some(last) => Sample::estimated(census.ring.extrapolate(stratum, names.len(), last)),
-            None => Sample::counted(names.len()),
-        };
+        census.sample = Sample::counted(names.len());
+        match (&mut census.stage, stopped_at) {
+            (Stage::Tallying(_, tally), _) => names = tally.page_read(names, stopped_at),
+            (Stage::Sampling(_, stratum), Some(last)) => {
+                let rows = census.ring.extrapolate(*stratum, names.len(), last);
+                census.sample = Sample::estimated(rows);
+            }
+            _ => {}
+        }
         census.loads = RecordLoads::of(names.into_iter().take(STRATUM_RECORDS));
     }
 
@@ -249,6 +265,17 @@ impl Holder<'_> {
                     census.end_sample(&bucket);
                     return Some(census.sample_stratum(bucket, next));
                 }
+                Stage::Tallying(bucket, tally) => {
+                    let (bucket, is_complete) = (bucket.clone(), tally.is_complete());
+                    if let Some((from, rows)) = tally.next_page(self.base.now.monotonic) {
+                        census.end_sample(&bucket);
+                        let range = index_range(&bucket, from, None);
+                        return Some(Wait::Page(Column::Meta, range, rows));
+                    }
+                    // An inexact size is listed even with no keys, so unread rows cannot hide the bucket.
+                    census.size_of(&bucket).is_exact &= is_complete;
+                    Some(bucket)
+                }
                 Stage::Sampling(bucket, _) | Stage::Counting(bucket) => Some(bucket.clone()),
                 Stage::Seeking => None,
             };
@@ -273,6 +300,11 @@ impl Holder<'_> {
             let mut names: Vec<Named> = census.names.drain(..rows).collect();
             if bucket.holds_ledgers() {
                 census.after = Some(bucket);
+                continue;
+            }
+            if rows > COUNTED_MAX as usize && bucket.is_grouped() {
+                let until = self.base.deadline_in(census.tally_ms);
+                census.stage = Stage::Tallying(bucket, Tally::new(until));
                 continue;
             }
             if rows > COUNTED_MAX as usize {

@@ -3,12 +3,13 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use dynamo_coordination::listing::key_group;
 use dynamo_ledger::Version;
 use dynamo_messages::PeerMessage;
 use dynamo_messages::range::{COMPACT_SCANS_FROM, KeyRange, Order, RangeScan, RangeScanReply};
 use dynamo_replica::{IndexOrder, sorted_index_range};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Key, NodeId, PartitionId};
+use dynamo_types::{Key, NodeId, PartitionId, Position};
 use dynamo_versioning::Sibling;
 
 use super::records::{self, RecordLoads};
@@ -90,7 +91,8 @@ impl Holder<'_> {
             || !self.base.replica.has_index(IndexOrder::Key)
             || !self.state.can_scan(question.range.order);
         // The index also has the keys of the partitions that other replicas answer for.
-        let held = self.base.replica.copies.own_partitions().len();
+        let group = key_group::of_range(&question.bucket, &question.range);
+        let held = group.map_or(self.base.replica.copies.own_partitions().len(), |_| 1);
         let rows = (limit as usize).saturating_mul(held) / answer.partitions.len().max(1);
         let mut walk = RangeWalk {
             remaining: Some(question.range.clone()),
@@ -105,7 +107,9 @@ impl Holder<'_> {
         match first {
             _ if asker != Asker::Here && self.state.walks.is_full() => _ = self.answer_range(walk),
             Some(first) if walk.question.bucket.is_linearizable() => {
-                self.begin_walk_once_published(Walk::Range(Box::new(walk)), first, remaining_ms);
+                let scope = walk.answer.scope(&walk.question.bucket);
+                let walk = Walk::Range(Box::new(walk));
+                self.begin_walk_once_published(walk, first, scope, remaining_ms);
             }
             _ => self.begin_walk(Walk::Range(Box::new(walk)), first.unwrap_or_else(Wait::nothing)),
         }
@@ -119,8 +123,16 @@ impl Holder<'_> {
             walk.answer.is_over = true;
             return;
         };
-        walk.page_end = names.last().filter(|_| !page.end).map(|(_, name)| name.key.clone());
-        names.retain(|(position, _)| walk.answer.covers(self.registers.partition_of(*position)));
+        let is_asked =
+            |position: &Position| walk.answer.covers(self.registers.partition_of(*position));
+        walk.page_end = names.last().filter(|_| !page.end).and_then(|(position, name)| {
+            // Otherwise every page would read the rest of a large group that other replicas answer for.
+            if name.bucket.is_grouped() && !is_asked(position) {
+                return key_group::skip(&walk.question.range, &name.key);
+            }
+            Some(name.key.clone())
+        });
+        names.retain(|(position, _)| is_asked(position));
         if names.is_empty() {
             walk.passed(walk.page_end.clone());
         }

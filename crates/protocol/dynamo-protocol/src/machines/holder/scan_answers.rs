@@ -1,15 +1,19 @@
 //! Collects the answer to a listing's scan. Ring order and key order share its bounds and its refusals.
 
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use dynamo_ledger::Version;
 use dynamo_messages::ScannedKey;
 use dynamo_messages::listing::LISTED_ROW_BYTES_MAX;
 use dynamo_register::requests;
-use dynamo_types::{Instant, ObjectName, PartitionId, Position, Reconciliation, RegisterTag};
+use dynamo_types::{
+    Bucket, Instant, ObjectName, PartitionId, Position, Reconciliation, RegisterTag,
+};
 use dynamo_versioning::{Record, View};
 
 use super::records::Named;
+use super::unpublished::ALL_PARTITIONS;
 use super::{Asker, Holder};
 use crate::effect::Lane;
 
@@ -54,6 +58,15 @@ pub(super) struct ScanAnswer {
 impl ScanAnswer {
     pub(super) fn covers(&self, partition: PartitionId) -> bool {
         self.partitions.binary_search_by_key(&partition, |(id, _)| *id).is_ok()
+    }
+
+    /// The partitions whose unpublished writes the scan waits for. A scan of one key group must not
+    /// depend on the leaders of other partitions.
+    pub(super) fn scope(&self, bucket: &Bucket) -> RangeInclusive<PartitionId> {
+        match self.partitions[..] {
+            [(only, _)] if bucket.is_grouped() => only..=only,
+            _ => ALL_PARTITIONS,
+        }
     }
 
     pub(super) fn refuse(&mut self, is_refused: impl Fn(&(PartitionId, RegisterTag)) -> bool) {

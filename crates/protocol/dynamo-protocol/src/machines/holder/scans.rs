@@ -9,6 +9,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use dynamo_coordination::listing::key_group;
 use dynamo_ledger::Version;
 use dynamo_messages::listing::{LISTING_FROM, ROW_SIZES_FROM};
 use dynamo_messages::range::KeyRange;
@@ -121,7 +122,13 @@ impl Holder<'_> {
             (_, Asker::Peer(_)) if self.state.walks.is_full() => _ = self.answer_scan(scan),
             (Some(first), _) if scan.question.bucket.is_linearizable() => {
                 let remaining_ms = scan.question.remaining_ms;
-                self.begin_walk_once_published(Walk::Scan(Box::new(scan)), first, remaining_ms);
+                let scope = scan.answer.scope(&scan.question.bucket);
+                self.begin_walk_once_published(
+                    Walk::Scan(Box::new(scan)),
+                    first,
+                    scope,
+                    remaining_ms,
+                );
             }
             (Some(first), _) => self.begin_walk(Walk::Scan(Box::new(scan)), first),
             (None, _) => {
@@ -137,7 +144,13 @@ impl Holder<'_> {
         let next = Position(scan.reached.map_or(Some(0), |reached| reached.0.checked_add(1))?);
         let ahead = partitions.partition_point(|(id, _)| *id < count.partition_of(next));
         let from = next.max(count.first_position(partitions.get(ahead)?.0));
-        let to = count.last_position(partitions.last()?.0).0.checked_add(1).map(Position);
+        let last = count.last_position(partitions.last()?.0);
+        let group = key_group::of_prefix(&scan.question.bucket, &scan.question.prefix);
+        let last = group.map_or(last, |group| last.min(*group.end()));
+        if from > last {
+            return None;
+        }
+        let to = last.0.checked_add(1).map(Position);
         if scan.tries_prefix {
             let mut keys = KeyRange::default();
             keys.prefix = scan.question.prefix.clone();
@@ -189,25 +202,30 @@ impl Holder<'_> {
             return;
         }
         scan.answer.is_over = page.failed;
-        let mut last = None;
+        let (mut last, mut matching) = (None, 0);
         for row in page.rows {
             let Some(named) = rows::parse_object_key(&row.key) else {
                 self.base.counters.rows_damaged += 1;
                 continue;
             };
             last = Some(named.0);
+            matching += usize::from(matches(&scan.question, &named.1));
             if !scan.answer.is_over && self.is_wanted(scan, &named) {
                 let row = row.value.clone().map_or(LoadedRow::Damaged, LoadedRow::Found);
                 let loaded = records::decode(self.base, &named.1, row);
                 self.add_key(scan, named, loaded);
             }
         }
+        // The scan has met a large key group that it does not want. The index passes it more cheaply.
+        if scan.is_dense && 8 * matching < page.rows.len() {
+            (scan.is_dense, scan.uses_index) = (false, true);
+        }
         scan.page_end = end.or(last);
         scan.answer.is_over |= scan.page_end.is_none();
     }
 
     /// Whether these names, which are in order, are about half of the records among them or more, and
-    /// the records are short. Positions are spread evenly, so a partition's size tells how many there are.
+    /// the records are short. Positions are usually spread evenly, so a partition's size tells how many there are.
     fn are_most_records(&self, names: &[Named]) -> bool {
         let (Some(&(from, _)), Some(&(to, _))) = (names.first(), names.last()) else {
             return false;

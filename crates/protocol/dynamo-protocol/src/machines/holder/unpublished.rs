@@ -8,6 +8,7 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 
 use dynamo_ledger::{LedgerNames, Version, unpublished_versions};
 use dynamo_types::{Instant, PartitionId, Position};
@@ -19,11 +20,15 @@ use super::walks::{Wait, Walk};
 use crate::effect::LoadId;
 use crate::event::LoadedRow;
 
+pub(super) const ALL_PARTITIONS: RangeInclusive<PartitionId> =
+    PartitionId(0)..=PartitionId(u16::MAX);
+
 /// A walk that begins once this replica has the versions that it has voted for.
 #[derive(Debug)]
 pub(super) struct HeldWalk {
     walk: Walk,
     first: Wait,
+    scope: RangeInclusive<PartitionId>,
     awaited: Vec<(PartitionId, DotSet)>,
     until: Instant,
 }
@@ -37,14 +42,20 @@ pub(super) struct LedgerWalk {
 }
 
 impl Holder<'_> {
-    /// Begins a walk over linearizable buckets.
-    pub(super) fn begin_walk_once_published(&mut self, walk: Walk, first: Wait, remaining_ms: u32) {
-        let awaited = self.base.replica.copies.awaited_publications();
+    /// Begins a walk over the linearizable buckets in the partitions of `scope`.
+    pub(super) fn begin_walk_once_published(
+        &mut self,
+        walk: Walk,
+        first: Wait,
+        scope: RangeInclusive<PartitionId>,
+        remaining_ms: u32,
+    ) {
+        let awaited = self.base.replica.copies.awaited_publications_in(scope.clone());
         let patience = self.base.now.monotonic + self.base.config.timing.hop_timeout;
         // Follow-up requests for the same page have a short time limit, so they wait only about 100
         // ms.
         let until = self.base.deadline_in(remaining_ms / 4).min(patience);
-        self.hold_or_begin(HeldWalk { walk, first, awaited, until });
+        self.hold_or_begin(HeldWalk { walk, first, scope, awaited, until });
     }
 
     /// Begins the held walks that have nothing left to wait for. Call it after each store and tick.
@@ -61,9 +72,10 @@ impl Holder<'_> {
         if !held.awaited.is_empty() && self.base.now.monotonic < held.until {
             return self.state.walks.held.push(held);
         }
-        let HeldWalk { walk, first, awaited, .. } = held;
+        let HeldWalk { walk, first, scope, awaited, .. } = held;
         let lacking = awaited.iter().filter(|awaited| !has_arrived(awaited)).map(|(id, _)| *id);
-        let partitions: BTreeSet<PartitionId> = lacking.chain(copies.inherited_ledgers()).collect();
+        let partitions: BTreeSet<PartitionId> =
+            lacking.chain(copies.inherited_ledgers_in(scope)).collect();
         if partitions.is_empty() {
             return self.begin_walk(walk, first);
         }

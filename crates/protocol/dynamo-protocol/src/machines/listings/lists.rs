@@ -4,11 +4,14 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::RangeInclusive;
 use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_coordination::listing::pacing::{Backoff, Pace};
-use dynamo_coordination::listing::{AnyList, List, ListEffect, ListPlan, Question, RangeList};
+use dynamo_coordination::listing::{
+    AnyList, List, ListEffect, ListPlan, PartitionGroups, Question, RangeList, key_group,
+};
 use dynamo_datatypes::Kind;
 use dynamo_messages::listing::{LISTED_VALUES_FROM, LISTING_FROM};
 use dynamo_messages::range::{
@@ -82,13 +85,36 @@ pub(super) struct ListOperation {
     listing: Listing,
     /// The configuration under which each partition's replicas and r were chosen. All questions carry
     /// this tag, so a quorum never combines answers from two configurations (protocol rule 8).
-    chosen_under: Arc<Vec<RegisterTag>>,
+    chosen_under: Tags,
     /// The time by which values expire. By a later one, a value could seem expired that was renewed after
     /// its rows were read.
     began: WallTime,
     questions: BTreeMap<OperationId, OpenQuestion>,
     pace: Pace,
     retry: Backoff,
+}
+
+/// The configuration tags of a listing's partitions.
+#[derive(Debug)]
+enum Tags {
+    All(Arc<Vec<RegisterTag>>),
+    One(PartitionId, RegisterTag),
+}
+
+impl Tags {
+    fn get(&self, id: PartitionId) -> Option<RegisterTag> {
+        match self {
+            Self::All(tags) => tags.get(usize::from(id.0)).copied(),
+            Self::One(only, tag) => (id == *only).then_some(*tag),
+        }
+    }
+
+    fn set(&mut self, id: PartitionId, tag: RegisterTag) {
+        match self {
+            Self::All(tags) => Arc::make_mut(tags)[usize::from(id.0)] = tag,
+            Self::One(_, old) => *old = tag,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -150,40 +176,27 @@ impl Listings<'_> {
 
     pub(super) fn begin_list(&mut self, listing: Listing) {
         self.base.counters.lists_coordinated += 1;
-        let count = self.registers.count();
-        let first = listing.after.map_or(PartitionId(0), |after| count.partition_of(after));
-        let members = || self.membership.members().iter().map(|(node, _)| node);
-        let ranked = self.base.ranked(members());
-        let ranks: BTreeMap<NodeId, usize> = ranked.iter().copied().zip(0..).collect();
-        let with_replicas = |partition| {
-            let set = self.registers.read_set(partition);
-            let mut replicas: Vec<NodeId> = set.iter().filter(|n| ranks.contains_key(n)).collect();
-            replicas.sort_by_key(|node| ranks[node]);
-            (partition, replicas)
-        };
         let n = self.registers.shown_replication();
         let began = self.time.cluster_time().likely;
-        let mut plan = ListPlan {
+        let plan = ListPlan {
             bucket: listing.bucket.clone(),
             reconciliation: listing.reconciliation,
             after: listing.after,
-            count,
+            count: self.registers.count(),
             partitions: Vec::new(),
-            older_nodes: members().filter(|node| !self.knows_listing(*node)).collect(),
+            older_nodes: BTreeSet::new(),
             needed: listing.needed.of(n),
             limit: listing.limit,
             wall: began,
             deadline: listing.deadline,
         };
-        let r = |id| listing.needed.of(self.registers.read_size(id));
-        let (machine, chosen_under) = if let ListPurpose::AnswerRange(_, range) = &listing.purpose {
-            let (groups, tags) = self.state.range_layout.current(self.registers);
-            plan.partitions = groups.representatives().map(with_replicas).collect();
-            (AnyList::Range(RangeList::of_groups(plan, groups, range.clone(), r)), tags)
-        } else {
-            plan.partitions =
-                count.partitions().filter(|id| *id >= first).map(with_replicas).collect();
-            (AnyList::Ring(List::needing(plan, r)), Arc::new(self.registers.tags()))
+        let group = match &listing.purpose {
+            ListPurpose::AnswerRange(_, range) => key_group::of_range(&listing.bucket, range),
+            _ => key_group::of_prefix(&listing.bucket, &listing.prefix),
+        };
+        let (machine, chosen_under) = match group {
+            Some(group) => self.plan_key_group(&listing, plan, &group),
+            None => self.plan_all_partitions(&listing, plan),
         };
         let has_one_source = listing.needed.of(n) == 1 && n.get() > 1;
         let list = ListOperation {
@@ -201,6 +214,53 @@ impl Listings<'_> {
         };
         let id = self.base.new_operation();
         self.drive_list(id, Box::new(list));
+    }
+
+    fn plan_all_partitions(&mut self, listing: &Listing, mut plan: ListPlan) -> (AnyList, Tags) {
+        let count = plan.count;
+        let first = listing.after.map_or(PartitionId(0), |after| count.partition_of(after));
+        let members = || self.membership.members().iter().map(|(node, _)| node);
+        let ranked = self.base.ranked(members());
+        let ranks: BTreeMap<NodeId, usize> = ranked.iter().copied().zip(0..).collect();
+        let with_replicas = |partition| {
+            let set = self.registers.read_set(partition);
+            let mut replicas: Vec<NodeId> = set.iter().filter(|n| ranks.contains_key(n)).collect();
+            replicas.sort_by_key(|node| ranks[node]);
+            (partition, replicas)
+        };
+        plan.older_nodes = members().filter(|node| !self.knows_listing(*node)).collect();
+        let r = |id| listing.needed.of(self.registers.read_size(id));
+        if let ListPurpose::AnswerRange(_, range) = &listing.purpose {
+            let (groups, tags) = self.state.range_layout.current(self.registers);
+            plan.partitions = groups.representatives().map(with_replicas).collect();
+            (AnyList::Range(RangeList::of_groups(plan, groups, range.clone(), r)), Tags::All(tags))
+        } else {
+            plan.partitions =
+                count.partitions().filter(|id| *id >= first).map(with_replicas).collect();
+            (AnyList::Ring(List::needing(plan, r)), Tags::All(Arc::new(self.registers.tags())))
+        }
+    }
+
+    /// Plans only the partition of these positions, at a cost that is independent of the cluster's size.
+    fn plan_key_group(
+        &self,
+        listing: &Listing,
+        mut plan: ListPlan,
+        group: &RangeInclusive<Position>,
+    ) -> (AnyList, Tags) {
+        let id = plan.count.partition_of(*group.start());
+        let r = |_| listing.needed.of(self.registers.read_size(id));
+        if listing.after < Some(*group.end()) {
+            plan.partitions.push((id, self.base.ranked(self.registers.read_set(id).iter())));
+        }
+        let machine = if let ListPurpose::AnswerRange(_, range) = &listing.purpose {
+            let groups = Arc::new(PartitionGroups::only(id));
+            AnyList::Range(RangeList::of_groups(plan, groups, range.clone(), r))
+        } else {
+            plan.after = plan.after.max(group.start().0.checked_sub(1).map(Position));
+            AnyList::Ring(List::needing(plan, r))
+        };
+        (machine, Tags::One(id, self.registers.tag(id)))
     }
 
     pub(super) fn list_wakes_at(&self, list: &ListOperation) -> Instant {
@@ -262,10 +322,10 @@ impl Listings<'_> {
         let mut restarted = BTreeSet::new();
         for &id in refused.iter().filter(|id| self.registers.count().contains(**id)) {
             let tag = self.registers.tag(id);
-            if list.chosen_under[usize::from(id.0)] == tag {
+            if list.chosen_under.get(id).is_none_or(|chosen| chosen == tag) {
                 continue;
             }
-            Arc::make_mut(&mut list.chosen_under)[usize::from(id.0)] = tag;
+            list.chosen_under.set(id, tag);
             restarted.insert(id);
             let needed = list.listing.needed.of(self.registers.read_size(id));
             list.machine.restart(id, self.base.ranked(self.registers.read_set(id).iter()), needed);
@@ -369,9 +429,8 @@ impl Listings<'_> {
         let (&Question { node, after, limit, .. }, listing) = (question, &list.listing);
         let (bucket, prefix) = (listing.bucket.clone(), listing.prefix.clone());
         let remaining_ms = self.base.remaining_ms(open.asked_at + open.time_limit);
-        let tagged =
-            question.partitions.iter().map(|&id| (id, list.chosen_under[usize::from(id.0)]));
-        let partitions: Vec<_> = tagged.collect();
+        let tagged = |&id| (id, list.chosen_under.get(id).expect("the plan has this partition"));
+        let partitions: Vec<_> = question.partitions.iter().map(tagged).collect();
         if let AnyList::Range(range) = &list.machine {
             let keys = range.remaining();
             let scan = RangeScan::new(operation, bucket, keys, partitions, limit, remaining_ms);

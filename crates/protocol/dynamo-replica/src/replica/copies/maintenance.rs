@@ -3,6 +3,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::ops::RangeBounds;
 
 use bytes::Bytes;
 use dynamo_types::{Instant, ObjectName, PartitionId};
@@ -116,7 +117,15 @@ impl Copies {
 
     /// The partitions whose ledgers an earlier process has left unfinished.
     pub fn inherited_ledgers(&self) -> impl Iterator<Item = PartitionId> {
-        let ledgers = self.maintenance.unfinished.iter();
+        self.inherited_ledgers_in(..)
+    }
+
+    /// Like [`inherited_ledgers`](Self::inherited_ledgers), for only these partitions.
+    pub fn inherited_ledgers_in(
+        &self,
+        partitions: impl RangeBounds<PartitionId>,
+    ) -> impl Iterator<Item = PartitionId> {
+        let ledgers = self.maintenance.unfinished.range(partitions);
         ledgers.filter(|(id, ledger)| !ledger.is_known && self.is_complete(**id)).map(|(id, _)| *id)
     }
 
@@ -130,9 +139,17 @@ impl Copies {
 
     /// The versions that this node has voted for, and that its complete copies still lack.
     pub fn awaited_publications(&self) -> Vec<(PartitionId, DotSet)> {
+        self.awaited_publications_in(..)
+    }
+
+    /// Like [`awaited_publications`](Self::awaited_publications), for only these partitions.
+    pub fn awaited_publications_in(
+        &self,
+        partitions: impl RangeBounds<PartitionId>,
+    ) -> Vec<(PartitionId, DotSet)> {
         let lacks = |id, dots| self.is_complete(id) && !self.has_incorporated(id, dots);
-        let ledgers =
-            self.maintenance.unfinished.iter().filter(|(id, ledger)| lacks(**id, &ledger.awaited));
+        let ledgers = self.maintenance.unfinished.range(partitions);
+        let ledgers = ledgers.filter(|(id, ledger)| lacks(**id, &ledger.awaited));
         ledgers.map(|(id, ledger)| (*id, ledger.awaited.clone())).collect()
     }
 }
