@@ -20,7 +20,9 @@ use crate::peer::{
     ReplicaReadReply, ReplicaScanReply,
 };
 use crate::range::{COMPACT_SCANS_FROM, RANGES_FROM};
-use crate::repair::{Answer, CATCH_UP_FROM, Question, RepairMessage, StateMessage};
+use crate::repair::{
+    Answer, CATCH_UP_FROM, LEAF_PARTS_FROM, Question, RepairMessage, StateMessage,
+};
 use crate::revocation::REVOCATIONS_FROM;
 use crate::time_limit::TIME_LIMITS_FROM;
 use crate::transaction::GROUPS_FROM;
@@ -193,6 +195,7 @@ impl PeerMessage {
                 Needs::Link(COMPARISONS_FROM)
             }
             Self::CatchUp { .. } => Needs::Link(CATCH_UP_FROM),
+            Self::Repair(repair) if repair.has_deep_part() => Needs::Link(LEAF_PARTS_FROM),
             Self::ScanRange(_) | Self::RangeScanned(_) => Needs::Cluster(RANGES_FROM),
             Self::ScanRangeCompact(_) => Needs::Cluster(COMPACT_SCANS_FROM),
             Self::ScanBucketWithValues(_) => Needs::Cluster(LISTED_VALUES_FROM),
