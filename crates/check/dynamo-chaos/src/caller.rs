@@ -1,6 +1,7 @@
 //! Sends an operation once, over HTTP, the Redis protocol or the client library, and records the call.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
@@ -84,10 +85,9 @@ impl Caller {
     ) -> Outcome {
         match &self.route {
             Route::Direct if key.kind == Kind::Object => {
-                // A dead node's ports may belong to another program by now.
-                let address = self.http_addresses.get(node).filter(|_| self.is_running(node));
-                let address = address.ok_or_else(Failure::no_connection)?;
-                self.http.perform(address, &key.name, operation, &self.options).await
+                self.http
+                    .perform(self.http_address(node)?, &key.name, operation, &self.options)
+                    .await
             }
             Route::Direct => {
                 let mut connection = self.connect(node, key.database).await?;
@@ -107,6 +107,12 @@ impl Caller {
                 native::perform((&client, Some(target.id)), key, operation, &self.options).await
             }
         }
+    }
+
+    /// A dead node has no address, because its ports may belong to another program by now.
+    pub(crate) fn http_address(&self, node: HostIndex) -> Result<SocketAddr, Failure> {
+        let address = self.http_addresses.get(node).filter(|_| self.is_running(node));
+        address.ok_or_else(Failure::no_connection)
     }
 
     pub(crate) fn is_running(&self, node: HostIndex) -> bool {

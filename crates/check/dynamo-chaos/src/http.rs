@@ -4,6 +4,7 @@ mod explain;
 mod members;
 mod operations;
 mod operator;
+mod transactions;
 
 use std::fmt::Display;
 use std::net::SocketAddr;

@@ -7,6 +7,7 @@ mod once;
 mod one_bad_node;
 mod restarts;
 pub mod standard;
+mod transactions;
 mod typed;
 mod upgrade;
 
@@ -123,6 +124,17 @@ pub const ALL: &[Scenario] = &[
         network: MIXED_NETWORK,
         script: |run| Box::pin(linearizable::play(run)),
         checks: linearizable::CHECKS,
+        progress: "nodes_recover",
+        ..DEFAULT
+    },
+    Scenario {
+        name: "transactions",
+        about: "clients transfer money with commits during a join, kills, pauses and partitions",
+        cluster: |options| Box::pin(options.four_nodes_and_spare()),
+        process: MIXED_PROCESS,
+        network: &[CutOneWay, CutPair, Split],
+        script: |run| Box::pin(transactions::play(run)),
+        checks: transactions::CHECKS,
         progress: "nodes_recover",
         ..DEFAULT
     },

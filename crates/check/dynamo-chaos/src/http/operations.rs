@@ -62,10 +62,12 @@ fn header(condition: Precondition) -> (&'static str, String) {
     match condition {
         Precondition::Absent => ("if-none-match", "*".to_owned()),
         Precondition::Present => ("if-match", "*".to_owned()),
-        Precondition::Version(Dot { actor, counter }) => {
-            ("if-match", format!("\"{counter}-{:016x}\"", actor.0))
-        }
+        Precondition::Version(dot) => ("if-match", tag(dot)),
     }
+}
+
+pub(super) fn tag(Dot { actor, counter }: Dot) -> String {
+    format!("\"{counter}-{:016x}\"", actor.0)
 }
 
 fn plain(method: &Method, answer: &RawAnswer) -> Outcome {
@@ -103,7 +105,7 @@ fn versioned(method: &Method, answer: &RawAnswer) -> Outcome {
     Ok(Reply { version, ..reply })
 }
 
-fn parse_tag(text: &str) -> Option<Dot> {
+pub(super) fn parse_tag(text: &str) -> Option<Dot> {
     let (counter, actor) = text.strip_prefix('"')?.strip_suffix('"')?.split_once('-')?;
     Some(Dot { actor: actor.parse::<ActorId>().ok()?, counter: counter.parse().ok()? })
 }
