@@ -23,7 +23,7 @@ const RETRY_FOR: Duration = Duration::from_secs(120);
 const PERMANENT: [&str; 2] = ["invalid", "storage full"];
 /// The keys are valid, so a node refuses a put as invalid only for these reasons.
 const INVALID_HINT: &str = "; larger values need --set limits.value_bytes_max=SIZE, and swaps need \
-                            nodes of format 4 and values of at most 1 MiB";
+                            nodes of format 4 (commits: 7) and at most 1 MiB of values";
 /// Bounds the memory of a fixed-rate load. Further operations wait, which counts towards their latency.
 const IN_FLIGHT_MAX: usize = 16_384;
 /// How late a random arrival may begin. This bounds the time of a run on a machine that cannot keep up.

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use anyhow::{Context as _, Result};
 use bytes::{BufMut as _, Bytes};
 use dynamo_bench::workload::key_of;
+use dynamo_client::Key;
 use h2::client::SendRequest;
 use hyper::{HeaderMap, Request};
 use tokio::net::TcpStream;
@@ -41,16 +42,16 @@ impl Grpc {
         Ok(Self(members))
     }
 
-    /// Puts a value if the key has this `mod_revision`, which is 0 for an absent key. Returns whether
-    /// it did, and the key's `mod_revision` afterwards.
+    /// Puts a value into all keys if each has this `mod_revision`, which is 0 for an absent key. Returns
+    /// whether it did, and the first key's `mod_revision` afterwards.
     pub(crate) async fn swap(
         &self,
         turn: u64,
-        key: &[u8],
+        keys: &[Key],
         revision: u64,
         value: &[u8],
     ) -> Outcome<(bool, u64)> {
-        let reply = self.call(turn, "Txn", encode_swap(key, revision, value)).await?;
+        let reply = self.call(turn, "Txn", encode_swap(keys, revision, value)).await?;
         Ok(swap_outcome(&reply).ok_or("malformed reply")?)
     }
 
@@ -112,6 +113,11 @@ fn encode(fields: &[&[u8]]) -> Bytes {
     for (number, field) in (1..).zip(fields) {
         put_field(&mut message, number, field);
     }
+    with_length(message)
+}
+
+/// Fills in the prefix, for which the message has left room.
+fn with_length(mut message: Vec<u8>) -> Bytes {
     let length = u32::try_from(message.len() - PREFIX_BYTES).expect("values have at most 16 MiB");
     message[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
     message.into()
@@ -136,18 +142,24 @@ fn put_varint(message: &mut Vec<u8>, mut value: u64) {
     message.put_u8(value as u8);
 }
 
-/// A `TxnRequest` that puts the value if the key has this `mod_revision`, and else reads the key
-/// without its value.
-fn encode_swap(key: &[u8], revision: u64, value: &[u8]) -> Bytes {
-    let [mut compare, mut range, mut success, mut failure] = [const { Vec::new() }; 4];
-    put_integer(&mut compare, 2, 2); // target: MOD; the default result is EQUAL
-    put_field(&mut compare, 3, key);
-    put_integer(&mut compare, 6, revision);
-    put_field(&mut success, 2, &encode(&[key, value])[PREFIX_BYTES..]); // request_put
-    put_field(&mut range, 1, key);
+/// A `TxnRequest` that puts the value into all keys if each has this `mod_revision`, and else reads the
+/// first key without its value.
+fn encode_swap(keys: &[Key], revision: u64, value: &[u8]) -> Bytes {
+    let (mut message, mut range, mut failure) = (vec![0; PREFIX_BYTES], Vec::new(), Vec::new());
+    for key in keys.iter().map(Key::as_bytes) {
+        let (mut compare, mut success) = (Vec::new(), Vec::new());
+        put_integer(&mut compare, 2, 2); // target: MOD; the default result is EQUAL
+        put_field(&mut compare, 3, key);
+        put_integer(&mut compare, 6, revision);
+        put_field(&mut success, 2, &encode(&[key, value])[PREFIX_BYTES..]); // request_put
+        put_field(&mut message, 1, &compare);
+        put_field(&mut message, 2, &success);
+    }
+    put_field(&mut range, 1, keys[0].as_bytes());
     put_integer(&mut range, 8, 1); // keys_only
     put_field(&mut failure, 1, &range); // request_range
-    encode(&[&compare, &success, &failure])
+    put_field(&mut message, 3, &failure);
+    with_length(message)
 }
 
 /// `succeeded` of a `TxnResponse`, and the key's `mod_revision` afterwards. `None` means a malformed

@@ -324,7 +324,7 @@ impl<'a> Side<'a> {
             ("generator's CPU, us", 1, us(own)),
             (FAILED, 0, failed as f64),
         ];
-        if matches!(row.interface, Interface::Swaps | Interface::HotSwaps) {
+        if matches!(row.interface, Interface::Swaps | Interface::HotSwaps | Interface::Commits) {
             // The other figures count only the swaps that won.
             let attempts = (tally.succeeded + tally.lost) as f64 / tally.elapsed.as_secs_f64();
             figures.push(("attempts/s", 0, attempts));

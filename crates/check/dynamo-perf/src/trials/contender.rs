@@ -22,7 +22,7 @@ use crate::store::dynamo::{Http, Native};
 use crate::store::grpc::Grpc;
 use crate::store::light_http::LightHttp;
 use crate::store::resp::Resp;
-use crate::store::swaps::{History, Peer, Swaps};
+use crate::store::swaps::{History, Keys, Peer, Swaps};
 use crate::store::{Driver, TIMEOUT, lock};
 use crate::tally::{Failures, Tally};
 
@@ -151,13 +151,19 @@ impl<'a> Contender<'a> {
 
     /// Prepares the store for a row, and connects to it.
     pub(super) async fn driver(&mut self, row: Row) -> Result<Arc<dyn Driver>> {
-        let Options { ref rows, records, speculate_after, .. } = *self.options;
+        let Options { ref rows, records, clients, speculate_after, .. } = *self.options;
         if row.interface == Interface::Buffered {
             self.set_up_bucket(Durability::Buffered).await?;
         } else if rows.iter().any(|row| row.interface == Interface::Buffered) {
             self.set_up_bucket(Durability::Synced).await?;
         }
-        let (is_hot, history) = (row.interface == Interface::HotSwaps, self.swaps.clone());
+        let keys = match row.interface {
+            Interface::HotSwaps => Keys::Hot,
+            Interface::Commits => Keys::Pairs((0..clients).map(|_| <_>::default()).collect()),
+            _ => Keys::Many,
+        };
+        let history = self.swaps.clone();
+        let swaps = |peer| Arc::new(Swaps { peer, keys, history });
         Ok(match (row.interface, self.link().await?) {
             (Interface::Redis(commands), _) => {
                 Arc::new(Resp { address: self.redis()?, commands, records, idle: Mutex::default() })
@@ -170,10 +176,13 @@ impl<'a> Contender<'a> {
                 Arc::new(LightHttp { addresses, trust, bucket, records, idle: Mutex::default() })
             }
             (Interface::Swaps | Interface::HotSwaps, Link::Dynamo(client)) => {
-                Arc::new(Swaps { peer: Peer::Dynamo(client, bucket(":bench")), is_hot, history })
+                swaps(Peer::Dynamo(client, bucket(":bench")))
             }
-            (Interface::Swaps | Interface::HotSwaps, Link::Etcd(grpc)) => {
-                Arc::new(Swaps { peer: Peer::Etcd(grpc), is_hot, history })
+            (Interface::Commits, Link::Dynamo(client)) => {
+                swaps(Peer::Dynamo(client, bucket(":+bench")))
+            }
+            (Interface::Swaps | Interface::HotSwaps | Interface::Commits, Link::Etcd(grpc)) => {
+                swaps(Peer::Etcd(grpc))
             }
             (_, Link::Dynamo(client)) => Arc::new(Native(client, bucket("bench"))),
             (Interface::Native, Link::Etcd(grpc)) => Arc::new(grpc),

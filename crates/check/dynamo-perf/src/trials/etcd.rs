@@ -11,7 +11,7 @@ use crate::servers::Server;
 /// etcd refuses puts once its file reaches the quota, 2 GiB by default, and it keeps every replaced
 /// version. This quota is out of reach; the trial itself guards the disk.
 const QUOTA_BYTES: u64 = 1 << 40;
-/// etcd's default limit on a request, which is added to the size of a value.
+/// etcd's default limit on a request, which is added to the size of a commit's two values.
 const REQUEST_BYTES: u32 = 3 << 19;
 
 /// How to start the members. All settings that affect speed or durability keep their defaults.
@@ -31,7 +31,7 @@ pub(super) fn create(program: &Path, directory: &Path, options: &Options) -> Res
             format!("--initial-advertise-peer-urls={}", peer(member)),
             format!("--initial-cluster={}", all.join(",")),
             format!("--quota-backend-bytes={QUOTA_BYTES}"),
-            format!("--max-request-bytes={}", REQUEST_BYTES + options.value_bytes),
+            format!("--max-request-bytes={}", REQUEST_BYTES + 2 * options.value_bytes),
             // Otherwise etcd logs every slow request, which costs it time.
             "--logger=zap".to_owned(),
             "--log-level=error".to_owned(),

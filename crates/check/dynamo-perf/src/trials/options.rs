@@ -77,7 +77,8 @@ pub struct Options {
     /// `redis-mixed` has counters, locks, hashes, sets and sorted sets. YCSB A, B and C have 50, 95 and
     /// 100 % gets. `fixed-rate` is YCSB A in an open loop at --rate, for twice --duration; `paused` is
     /// the same while one node is paused with SIGSTOP. `--beside cassandra --rows load,uncached-get,scan`
-    /// adds --bulk-records keys to stores with small caches, and then reads them.
+    /// adds --bulk-records keys to stores with small caches, and then reads them. `commit` is like `cas`,
+    /// but swaps two keys atomically; it runs only on request.
     #[arg(long, value_enum, value_delimiter = ',', conflicts_with = "fill")]
     pub(super) rows: Vec<Row>,
     /// Operations per second in the rows `fixed-rate` and `paused` [default: a quarter of the slower

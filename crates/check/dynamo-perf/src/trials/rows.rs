@@ -4,7 +4,7 @@ use clap::ValueEnum;
 use clap::builder::PossibleValue;
 use dynamo_bench::arguments::Mix;
 
-use self::Interface::{Buffered, HotSwaps, Http, Native, Redis, Swaps};
+use self::Interface::{Buffered, Commits, HotSwaps, Http, Native, Redis, Swaps};
 use self::Pace::{Fixed, Full, HalfOf, Paused};
 use crate::callers::Operations;
 use crate::store::Action;
@@ -14,7 +14,7 @@ const PUT: Operations = Operations::Only(Action::Put);
 const GET: Operations = Operations::Only(Action::Get);
 
 /// A row's position decides its keys, so new rows go last.
-const ROWS: [Row; 24] = [
+const ROWS: [Row; 25] = [
     row("put", "put, native", Native, PUT, Full),
     row("get", "get, native", Native, GET, Full),
     row("http-put", "put, HTTP", Http, PUT, Full),
@@ -40,6 +40,7 @@ const ROWS: [Row; 24] = [
     Row { keys: Keys::New, ..row("load", "bulk load", Native, PUT, Full) },
     Row { keys: Keys::All, ..row("uncached-get", "get, uncached", Native, GET, Full) },
     Row { keys: Keys::Scanned, ..row("scan", "full scan", Native, GET, Full) },
+    row("commit", "two-key commit", Commits, PUT, Full),
 ];
 
 /// A load of a comparison.
@@ -80,6 +81,8 @@ pub(super) enum Interface {
     LightHttp,
     Swaps,
     HotSwaps,
+    /// Swaps of two keys at a time.
+    Commits,
     Redis(Commands),
 }
 
@@ -120,6 +123,7 @@ impl Row {
         let loader = |row: &Self| match row.interface {
             Native | Buffered | Http | Interface::LightHttp => "put",
             Swaps | HotSwaps => "cas",
+            Commits => "commit",
             Redis(_) => "redis-set",
         };
         ROWS.into_iter().filter(|it| rows.iter().any(|row| loader(row) == it.id)).collect()
