@@ -146,8 +146,9 @@ async fn save(
         (existing(client, metadata, &only, plan, r, patience).await?, None)
     };
     // Linearizable buckets need a majority, and release 0.1.2 reads no further than the first of
-    // them. They go last, so that `--salvage` restores all other buckets in both cases.
-    buckets.sort_by_key(Bucket::is_linearizable);
+    // them. They go last, so that `--salvage` restores all other buckets in both cases. That release
+    // also stops at a grouped bucket.
+    buckets.sort_by_key(|bucket| (bucket.is_linearizable(), bucket.is_grouped()));
     if let Some(guard) = guard {
         guard.check_start(&buckets).await.with_context(|| failure(&name))?;
     }

@@ -163,9 +163,15 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     if let Some(prefix) = options.prefix.as_ref().filter(|_| counts.selected == 0) {
         bail!("no saved key begins with `{}`; check --prefix", harmless(prefix));
     }
+    let has_grouped = counts.refused_buckets.iter().any(|name| name.contains('+'));
+    let remedy = if has_grouped {
+        ", unless the cluster offers no grouped buckets and they need --into with a name without `+`"
+    } else {
+        ""
+    };
     ensure!(
         counts.refused_buckets.is_empty(),
-        "left out {} whose settings were refused; --keep-settings restores the objects",
+        "left out {} whose settings were refused; --keep-settings restores the objects{remedy}",
         counted(counts.refused_buckets.len(), "bucket")
     );
     ensure!(
@@ -234,7 +240,7 @@ fn check_target(options: &RestoreOptions) -> anyhow::Result<()> {
 
 /// A warning if a name looks like that of a Redis database, but is none.
 fn unseen_by_redis(bucket: &Bucket) -> Option<String> {
-    let number = bucket.as_str().trim_start_matches(['@', ':']).strip_prefix("redis-")?;
+    let number = bucket.as_str().trim_start_matches(['@', ':', '+']).strip_prefix("redis-")?;
     let number: u32 = number.parse().ok()?;
     let mut databases = (0..=u32::from(u8::MAX)).filter_map(Bucket::of_redis_database);
     let advice = Bucket::of_redis_database(number)
@@ -328,6 +334,7 @@ mod tests {
         let warning = |name: &'static str| unseen_by_redis(&Bucket::parse(name).unwrap());
         assert_eq!(["@redis-1", "@:redis-15", "@redis-scripts"].map(warning), [None, None, None]);
         assert!(warning("@redis-101").unwrap().ends_with("database 101 is the bucket @:redis-1"));
+        assert!(warning("@+redis-1").unwrap().ends_with("database 1 is the bucket @redis-1"));
         assert!(warning("@redis-16").unwrap().ends_with("shows the bucket @redis-16"));
     }
 }

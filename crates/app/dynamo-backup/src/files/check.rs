@@ -162,7 +162,11 @@ impl Report {
                     (self.only, self.link) = (start.only, start.chain);
                     self.revocations.extend(start.revocations);
                 }
-                Ok(Entry::Bucket(heading) | Entry::LinearizableBucket(heading)) => {
+                Ok(
+                    Entry::Bucket(heading)
+                    | Entry::LinearizableBucket(heading)
+                    | Entry::GroupedBucket(heading),
+                ) => {
                     let name = Bucket::parse(heading.name.clone())?;
                     let n = heading.settings.and_then(SavedSettings::replication);
                     self.replication = n.map(Replication::get).or(self.replication);

@@ -16,9 +16,11 @@ pub(super) const FILE_NAME: &str = "manifest.ndjson";
 /// The format of a backup without a parent. It rises only when the files of such a backup change, so
 /// that earlier releases can restore them until then.
 const FULL_FORMAT: Format = Format(3);
-/// The format of an increment, and the latest that can be read. Earlier releases refuse it, and so
+/// The format of an increment, and the latest that a manifest can have. Earlier releases refuse it, and so
 /// never take an increment for a whole backup.
 pub(super) const INCREMENT_FORMAT: Format = Format(5);
+/// The format in the labels of a grouped bucket's parts. Earlier releases refuse it when they salvage.
+pub(super) const GROUPED_FORMAT: Format = Format(7);
 /// Commands hold the manifest in memory. It takes about 40 kB for each GB of objects, so this is
 /// enough for 25 TB.
 pub(super) const BYTES_MAX: u64 = 1 << 30;
@@ -32,6 +34,9 @@ pub(crate) enum Entry {
     /// Release 0.1.2 does not know this entry, so it refuses the backup before it writes anything. The
     /// format in the first line cannot do that: a resumed backup may meet its first such bucket later.
     LinearizableBucket(Heading),
+    /// A grouped bucket of any kind. Releases up to 0.1.5 do not know this entry, so they refuse to restore,
+    /// check, continue or prune the backup.
+    GroupedBucket(Heading),
     Part(Part),
     End {
         at: String,

@@ -7,7 +7,7 @@ use dynamo_types::Position;
 use super::check::{Report, SavedBucket};
 use super::folder::Folder;
 use super::label::Label;
-use super::manifest::{Heading, INCREMENT_FORMAT, TOO_NEW};
+use super::manifest::{GROUPED_FORMAT, Heading, TOO_NEW};
 use super::part::{self, Damage, Part};
 
 /// This many keys are in the order of a wrong bucket once in 12! or 479 million times.
@@ -38,7 +38,7 @@ pub(super) fn adopt(
     }
     if let Some(label) = Label::of(&file) {
         let Label { format, cluster, bucket, settings, changes_ms, full, chain, part } = label;
-        ensure!(format <= INCREMENT_FORMAT.0, TOO_NEW);
+        ensure!(format <= GROUPED_FORMAT.0, TOO_NEW);
         if report.cluster.is_none() && report.link.is_none() {
             report.link.clone_from(&chain);
         }

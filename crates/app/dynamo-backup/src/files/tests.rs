@@ -245,6 +245,30 @@ fn a_linearizable_bucket_has_an_entry_of_its_own_and_is_resumed_and_salvaged() {
 }
 
 #[test]
+fn only_a_grouped_bucket_has_the_entry_and_the_label_that_earlier_releases_refuse() {
+    for name in ["+c", "@+c", ":+c", "@:+c"] {
+        let (directory, mut writer) = unfinished();
+        writer.begin_bucket(Heading::of(&bucket(name))).unwrap();
+        writer.add_part(draft([object("4")])).unwrap();
+        drop(writer);
+        let mut writer = open(directory.path()).unwrap();
+        assert_eq!(writer.saved().bucket, Some(bucket(name)));
+        writer.finish(Vec::new()).unwrap();
+        assert!(is_whole(directory.path(), &[]));
+
+        let manifest = directory.path().join(manifest::FILE_NAME);
+        let text = fs::read_to_string(&manifest).unwrap();
+        assert!(text.contains(&format!(r#"{{"grouped_bucket":{{"name":"{name}""#)), "{text}");
+        assert_eq!(text.matches("grouped_bucket").count(), 1, "{text}");
+        let file = |number| fs::read(part_path(directory.path(), number)).unwrap();
+        let format = |number| super::label::Label::of(&file(number)).unwrap().format;
+        assert_eq!([3, 4].map(format), [3, 7]);
+        fs::remove_file(manifest).unwrap();
+        assert_eq!(objects(directory.path(), &[bucket(name)]), [object("4")]);
+    }
+}
+
+#[test]
 fn a_backup_of_a_later_format_is_refused() {
     let directory = tempdir().unwrap();
     let format = manifest::INCREMENT_FORMAT.next().0;

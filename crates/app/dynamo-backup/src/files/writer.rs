@@ -122,7 +122,10 @@ impl Writer {
     }
 
     pub(crate) fn begin_bucket(&mut self, heading: Heading) -> anyhow::Result<()> {
-        let entry = if Bucket::parse(heading.name.clone())?.is_linearizable() {
+        let bucket = Bucket::parse(heading.name.clone())?;
+        let entry = if bucket.is_grouped() {
+            Entry::GroupedBucket(heading)
+        } else if bucket.is_linearizable() {
             Entry::LinearizableBucket(heading)
         } else {
             Entry::Bucket(heading)
@@ -135,10 +138,16 @@ impl Writer {
         let number = self.saved.parts.len() as u64 + 1;
         let cursor = self.new_cursor.take();
         let Some((mut file, summary)) = draft.compress(number)? else { return Ok(()) };
+        let bucket = self.saved.bucket.as_ref().context("a part needs a bucket")?;
+        let format = if bucket.is_grouped() {
+            manifest::GROUPED_FORMAT.0
+        } else {
+            manifest::format_of(self.link.as_ref())
+        };
         let label = Label {
-            format: manifest::format_of(self.link.as_ref()),
+            format,
             cluster: self.cluster.clone(),
-            bucket: self.saved.bucket.as_ref().context("a part needs a bucket")?.to_string(),
+            bucket: bucket.to_string(),
             settings: self.saved.heading.settings,
             changes_ms: self.saved.heading.changes_ms,
             full: self.saved.heading.full.clone(),
@@ -179,7 +188,10 @@ impl Writer {
         let mut reader = Reader::new(text);
         let (mut before_changes, mut has_reads_after_cursor) = (None, false);
         while let Some(entry) = reader.next()?.transpose()? {
-            if let Entry::Bucket(heading) | Entry::LinearizableBucket(heading) = &entry {
+            if let Entry::Bucket(heading)
+            | Entry::LinearizableBucket(heading)
+            | Entry::GroupedBucket(heading) = &entry
+            {
                 // The previous bucket is complete, but the interrupted run recorded no cursor after its
                 // last reads. An earlier cursor could hide a revert, so the next backup saves it in full.
                 if has_reads_after_cursor
@@ -236,7 +248,9 @@ impl Saved {
     fn count(&mut self, entry: &Entry, link: Option<&Link>) -> anyhow::Result<()> {
         match entry {
             Entry::Start(_) | Entry::End { .. } => {}
-            Entry::Bucket(heading) | Entry::LinearizableBucket(heading) => {
+            Entry::Bucket(heading)
+            | Entry::LinearizableBucket(heading)
+            | Entry::GroupedBucket(heading) => {
                 let bucket = Bucket::parse(heading.name.clone())?;
                 self.buckets.insert(bucket.clone());
                 if heading.cursor.is_some() {
@@ -271,7 +285,10 @@ fn unfinished_start(text: &[u8]) -> anyhow::Result<Option<Start>> {
     while let Some(entry) = reader.next()?.transpose()? {
         match entry {
             Entry::Start(start) => first = Some(start),
-            Entry::Bucket(_) | Entry::LinearizableBucket(_) | Entry::Part(_) => {}
+            Entry::Bucket(_)
+            | Entry::LinearizableBucket(_)
+            | Entry::GroupedBucket(_)
+            | Entry::Part(_) => {}
             Entry::End { at, .. } => {
                 bail!("it holds a backup that was finished at {at}; choose another directory")
             }

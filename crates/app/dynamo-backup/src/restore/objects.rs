@@ -13,7 +13,9 @@ use dynamo_bulk::retries::{ObjectError, RequestError as _};
 use dynamo_bulk::text::harmless;
 use dynamo_bulk::typed_value::{TypedValue, memory_of};
 use dynamo_bulk::writing::{Destination, Outcome};
-use dynamo_client::{Bucket, Client, Expiry, Key, SettingsError, SiblingReply, WallTime};
+use dynamo_client::{
+    Bucket, Client, DescribeError, Expiry, Key, SettingsError, SiblingReply, WallTime,
+};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
@@ -238,7 +240,13 @@ impl<'a> Restore<'a> {
                 Err(error) => error.context(format!("cannot restore the settings of {bucket}")),
             };
         // Under other settings, its objects could lose their siblings. The other buckets can go on.
-        let Some(SettingsError::Invalid { .. }) = error.downcast_ref() else { return Err(error) };
+        let is_refused = matches!(error.downcast_ref(), Some(SettingsError::Invalid { .. }));
+        // A cluster of an older format, or with too few partitions, refuses even to describe a grouped bucket.
+        let is_unsupported = options.into.as_ref().unwrap_or(bucket).is_grouped()
+            && matches!(error.downcast_ref(), Some(DescribeError::Invalid { .. }));
+        if !is_refused && !is_unsupported {
+            return Err(error);
+        }
         progress.note(&format!("{error:#}"));
         self.counts.refused_buckets.insert(bucket.to_string());
         Ok(Current::Refused)

@@ -66,10 +66,10 @@ impl Cluster {
         Self::create_with(nodes, "")
     }
 
-    /// `options` are further options of `init`.
+    /// `options` are further options of `init`. The default is 16 partitions.
     pub(crate) fn create_with(nodes: usize, options: &str) -> Self {
-        let (directory, options) =
-            (tempfile::tempdir().unwrap(), format!("--partitions 16 {options}"));
+        let partitions = if options.contains("--partitions") { "" } else { "--partitions 16 " };
+        let (directory, options) = (tempfile::tempdir().unwrap(), format!("{partitions}{options}"));
         let nodes = testbed::Cluster::create(&node_program(), directory.path(), nodes, &options);
         Self { nodes: nodes.unwrap(), directory }
     }

@@ -1,5 +1,6 @@
 //! `dynamo backup` and `dynamo restore` between real clusters of different sizes.
 
+mod groups;
 mod resuming;
 
 use std::collections::BTreeMap;
