@@ -8,6 +8,7 @@ mod replies;
 mod reply_size;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,7 +28,6 @@ use dynamo_transport::{Endpoint, LinkId};
 use dynamo_types::{Bucket, Instant, Key};
 
 use crate::links::{ClientIdentity, ClientLink, Links};
-use crate::older_clients;
 use crate::peers::Peers;
 use crate::waiters::is_long_poll;
 use replies::Encoding;
@@ -54,6 +54,8 @@ pub(crate) struct NativeServer {
     bytes_max: usize,
     replies: Quota,
     encoding: Encoding,
+    /// Set when a possible backup gets an incomplete list of buckets. The survey clears it.
+    pub(crate) has_hidden_buckets: AtomicBool,
 }
 
 /// A request that awaits its reply.
@@ -117,6 +119,7 @@ impl NativeServer {
             bytes_max,
             replies: node.memory(bytes_max).replies.clone(),
             encoding: Encoding::default(),
+            has_hidden_buckets: AtomicBool::new(false),
         }
     }
 
@@ -134,7 +137,7 @@ impl NativeServer {
         let has_room = memory.is_ok();
         // The share stays with the value, which may wait for a slow replica after the reply.
         let frame = memory.unwrap_or_default().tie_to(frame);
-        let (id, mut request) = match decode_client(frame) {
+        let (id, request) = match decode_client(frame) {
             Ok(ClientFrame::Request { id, request }) => (id, request),
             Ok(ClientFrame::Reply { .. }) => {
                 refuse_link(links, link, &"a client sent a reply");
@@ -146,7 +149,6 @@ impl NativeServer {
             }
         };
         let client = links.client(link)?;
-        older_clients::adapt_request(&mut request, client.format);
         let operation = Operation::of(&request);
         let is_allowed = client.identity.credential.check(operation.needs, None).is_ok();
         let note = (!is_allowed || operation.needs == Permission::Admin).then(|| {

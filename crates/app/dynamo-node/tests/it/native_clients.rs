@@ -186,6 +186,34 @@ async fn extras_grant_no_permission_and_never_reach_a_client_of_an_older_release
 }
 
 #[tokio::test]
+async fn older_clients_list_the_ungrouped_buckets_and_their_backups_are_refused_or_reported() {
+    let cluster = Cluster::start_with_replication(1);
+    for bucket in ["+a", ":+a", "a"] {
+        let target = format!("/v1/kv/{bucket}/group/key?{PATIENT}");
+        assert_eq!(request(cluster.http(1), "PUT", &target, &[], Some(b"v")).status, 204);
+    }
+    let sizes = || Request::BucketSizes { after: None, options: patient() };
+    for (format, expected) in [(7, "+a :+a a"), (6, "a"), (3, "a")] {
+        let identity = certified(&cluster, Role::Client, &format!("format-{format}"));
+        let (endpoint, events) = bind_knowing(Format(format), &cluster, identity, Vec::new());
+        let link = endpoint.dial(cluster.quic(1), None).await.unwrap();
+        let mut client = NativeClient { endpoint, events, link, unread: VecDeque::new() };
+        let listed = client.ask(1, sizes()).await;
+        let Reply::BucketSizes { sizes: found, next: None } = &listed else { panic!("{listed:?}") };
+        assert_eq!(Vec::from_iter(found.iter().map(|it| it.bucket.as_str())).join(" "), expected);
+
+        let for_backup = client.ask(dynamo_messages::BULK_ID_BIT | 2, sizes()).await;
+        let is_refused = matches!(&for_backup,
+            Reply::Failed(Failure::Invalid { detail, .. }) if detail.contains("upgrade `dynamo`"));
+        assert_eq!(is_refused, format < 7, "{for_backup:?}");
+    }
+    until("health reports the client of format 3", || {
+        let overview = try_get(cluster.http(1), "/v1/overview").unwrap().json();
+        overview["findings"].as_array().unwrap().iter().any(|it| it["kind"] == "buckets_hidden")
+    });
+}
+
+#[tokio::test]
 async fn only_an_operator_changes_bucket_settings() {
     let cluster = Cluster::start(3);
     let mut client = NativeClient::connect(&cluster, 1, application(&cluster)).await;

@@ -12,9 +12,11 @@
 //! Linearizable keys change through every node, by conditions and by a script. A change feed cursor
 //! taken before the first restart must report every later write to its bucket. Sorted ranges and
 //! multi-gets must follow retried puts and deletes, and every node must get all activity reports.
+//! Once a grouped bucket exists, the old command must still list the other buckets, and must not back up.
 
 mod data_files;
 mod feed;
+mod groups;
 mod linearizable;
 mod ranges;
 mod requests;
@@ -132,6 +134,7 @@ impl Upgrade<'_> {
             );
         }
         self.wait_for_new_format().await?;
+        self.old_command_omits_no_group_silently().await?;
         for node in nodes() {
             let served = self.serves_linearizable(node, &format!("new-format-{node}")).await;
             served.with_context(|| format!("{node} does not serve linearizable buckets"))?;

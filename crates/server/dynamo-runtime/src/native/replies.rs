@@ -78,7 +78,12 @@ impl NativeServer {
     fn reply_as_tenant(&self, links: &mut Links, call: Call, mut reply: Reply) {
         let client = links.client(call.link);
         if let Some(client) = client {
-            reply = older_clients::adapt_reply(reply, client.format);
+            if older_clients::may_mislead_backup(&reply, client.format) {
+                let (principal, address) = (&call.client.credential.principal, call.client.address);
+                tracing::warn!(%principal, %address, "a client of release 0.1.2 has listed the buckets, but cannot see or back up all of them");
+                self.has_hidden_buckets.store(true, Ordering::Relaxed);
+            }
+            reply = older_clients::adapt_reply(reply, client.format, call.is_bulk());
         }
         let bytes = reply.value_bytes();
         // Only a get that is served says something about the sizes of objects.

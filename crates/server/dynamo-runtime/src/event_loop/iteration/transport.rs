@@ -2,17 +2,19 @@
 
 use bytes::Bytes;
 use dynamo_admission::Pipelined;
-use dynamo_messages::Request;
+use dynamo_messages::{GROUPS_FROM, Request};
 use dynamo_protocol::Event;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_service::tenants;
 use dynamo_transport::{Event as TransportEvent, Link, LinkId, PeerIdentity, Role};
+use dynamo_types::limits::GROUPED_PARTITIONS_MIN;
 use dynamo_types::{Format, NodeId};
 
 use super::Iteration;
 use crate::effect_executor::EffectExecutor;
 use crate::links::Peer;
 use crate::native;
+use crate::older_clients;
 use crate::peer_writes::Intake;
 use crate::survey::{self, Viewer};
 use crate::waiters::Waiter;
@@ -151,7 +153,7 @@ impl Iteration<'_> {
         };
         let frame_bytes = frame.len();
         let accept = || server.accept((links, peers), link, frame, now);
-        let Some((call, request)) = tenants::within(tenant, accept) else { return };
+        let Some((call, mut request)) = tenants::within(tenant, accept) else { return };
         if self.stop_at.is_some() {
             return server.reply(links, call, native::stopping());
         }
@@ -159,6 +161,12 @@ impl Iteration<'_> {
             return self.survey(|survey, shell| survey.request(shell, Viewer::Native(call)));
         }
         let client = links.client(link).expect("it has just sent a request");
+        let skips_groups = || {
+            !call.is_bulk()
+                && self.node.format() >= GROUPS_FROM
+                && self.node.read_sets().count() >= GROUPED_PARTITIONS_MIN as usize
+        };
+        older_clients::adapt_request(&mut request, client.format, skips_groups);
         let pipelined = call
             .is_pipelined_get(client)
             .then(|| Pipelined::new(link.number(), client.reply_size.bytes(), frame_bytes));
