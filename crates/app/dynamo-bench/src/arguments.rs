@@ -46,7 +46,7 @@ pub struct BenchArguments {
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
     /// The bucket to write to. A bucket that has keys or settings keeps its settings, except for any
-    /// that --profile, --w, --r or --buffered specify. Only `bench` and `:bench` are reset. In a
+    /// that --profile, --w, --r or --buffered specify. Only `bench`, with any prefix, is reset. In a
     /// linearizable bucket, each read-modify-write is a compare-and-set loop.
     #[arg(long, default_value = OWN_BUCKET, value_parser = bucket)]
     pub bucket: Bucket,
@@ -104,7 +104,7 @@ pub enum Distribution {
 
 fn bucket(text: &str) -> Result<Bucket, dynamo_types::BucketError> {
     // The operations are those of objects, so a typed bucket is refused.
-    if text.starts_with(':') {
+    if text.starts_with([':', '+']) {
         Bucket::parse(text.to_owned())
     } else {
         Bucket::new(text.to_owned())

@@ -111,7 +111,7 @@ async fn prepare_bucket(
         let mut list = client.list(bucket);
         list.next_page().await.map(|page| page.is_some()).map_err(BenchError::List)
     };
-    let is_in_use = bucket.as_str().trim_start_matches(':') != OWN_BUCKET
+    let is_in_use = bucket.as_str().trim_start_matches([':', '+']) != OWN_BUCKET
         && (present.version > 0 || has_keys().await?);
     let of_profile = |profile| match profile {
         // The last write wins in a linearizable bucket anyway. The node refuses other settings by name.

@@ -13,7 +13,7 @@ pub struct SizeBody {
     pub keys: u64,
     /// Bytes of these keys and their values.
     pub bytes: u64,
-    /// Whether the keys were counted, and not estimated.
+    /// Whether all keys were counted. Otherwise the figures are estimates, or lower bounds in a grouped bucket.
     pub exact: bool,
 }
 

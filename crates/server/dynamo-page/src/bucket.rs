@@ -32,15 +32,20 @@ impl FoundBucket {
             .settings
             .iter()
             .map(|(name, value)| html!("<div><dt>{}</dt><dd><b>{}</b></dd></div>", name, value));
+        let grouping = self.name.is_grouped().then(|| {
+            let text = "This bucket is grouped: keys that are equal up to their first `/` share a partition.";
+            html!("<p class=quiet>{}</p>", prose(text))
+        });
         html!(
-            "<h2>Bucket {0}</h2><dl class=settings>{1}</dl>\
+            "<h2>Bucket {0}</h2>{4}<dl class=settings>{1}</dl>\
              <form action='./'><input type=hidden name=q value='{0}/'>\
              <input name=prefix value='{2}' aria-label='Key prefix' placeholder='Key prefix' \
              autocapitalize=none spellcheck=false><button>List</button></form>{3}",
             self.name,
             all(settings),
             String::from_utf8_lossy(&self.prefix),
-            self.key_list()
+            self.key_list(),
+            all(grouping)
         )
     }
 

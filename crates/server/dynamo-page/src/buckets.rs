@@ -42,12 +42,19 @@ fn table(sizes: &[BucketSize], more: bool) -> Html {
     let mut largest: Vec<&BucketSize> = sizes.iter().collect();
     largest.sort_by_key(|size| Reverse(size.bytes));
     let rows = largest.iter().take(ROWS_MAX).map(|size| {
+        let is_grouped = size.bucket.is_grouped();
+        let qualifier = match (size.is_exact, is_grouped) {
+            (true, _) => "",
+            (false, true) => "at least ",
+            (false, false) => "about ",
+        };
         html!(
-            "<tr><th>{0}<td class=number>{1}{2}<td class=number>{1}{3}",
+            "<tr><th>{0}{4}<td class=number>{1}{2}<td class=number>{1}{3}",
             bucket_link(size.bucket.as_str()),
-            if size.is_exact { "" } else { "about " },
+            qualifier,
             number(size.keys),
-            bytes(size.bytes)
+            bytes(size.bytes),
+            all(is_grouped.then(|| html!(" <span class=quiet>{}</span>", "grouped")))
         )
     });
     let others =
@@ -87,5 +94,15 @@ mod tests {
         let first = "<tbody><tr><th><a href='?q=b13/'>b13</a><td class=number>about 13<td class=number>about 19.5 kB";
         assert!(page.contains(first) && page.contains(">b2</a><td class=number>2<"), "{page}");
         assert!(!page.contains(">b1<") && page.contains("shows the others"), "{page}");
+    }
+
+    #[test]
+    fn a_grouped_bucket_has_a_label_an_encoded_link_and_a_lower_bound() {
+        let bucket = Bucket::parse("+b").unwrap();
+        let sizes = vec![BucketSize { bucket, keys: 7, bytes: 70, is_exact: false }];
+        let page = section(&Buckets::Found { sizes, more: false }).0;
+        let row = "<a href='?q=%2Bb/'>+b</a> <span class=quiet>grouped</span>\
+                   <td class=number>at least 7<td class=number>at least 70 B";
+        assert!(page.contains(row), "{page}");
     }
 }

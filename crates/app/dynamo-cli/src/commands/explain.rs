@@ -31,8 +31,13 @@ pub(super) async fn explain(
         ))?;
         return Ok(ExitCode::SUCCESS);
     }
+    let group = if arguments.object.bucket.is_grouped() {
+        format!(", like all keys of the group `{}`", output::harmless(key.group()))
+    } else {
+        String::new()
+    };
     output::line(&format!(
-        "{}/{} lies in partition {}",
+        "{}/{} lies in partition {}{group}",
         arguments.object.bucket,
         output::harmless(key.as_bytes()),
         explanation.partition.0

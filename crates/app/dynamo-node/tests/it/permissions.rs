@@ -10,7 +10,9 @@ use bytes::Bytes;
 use dynamo_messages::datatypes::Command;
 use dynamo_messages::feed::FeedRequest;
 use dynamo_messages::range::{KeyRange, RangeRequest};
-use dynamo_messages::{Failure, Options, Reply, Request, Update};
+use dynamo_messages::{
+    Commit, CommitOperation, Failure, Options, Reply, Request, Snapshot, Update,
+};
 use dynamo_service::permissions::Operation;
 use dynamo_types::{Bucket, Expiry, ObjectName, RequestId};
 use serde_json::Value;
@@ -134,6 +136,8 @@ async fn native_table(cluster: &Cluster) -> Vec<String> {
 fn samples() -> Vec<Request> {
     let (options, bucket) = (Options::default(), || name("k").bucket);
     let typed = ObjectName { bucket: Bucket::redis(0), ..name("k") };
+    let grouped = ObjectName { bucket: Bucket::parse(":+b").unwrap(), ..name("k") };
+    let delete = CommitOperation::new(grouped.clone(), Some(dynamo_versioning::Content::Tombstone));
     let update = |command| Request::Update(Update::new(typed.clone(), vec![command], RequestId(1)));
     vec![
         Request::Get { name: name("k"), options },
@@ -160,6 +164,8 @@ fn samples() -> Vec<Request> {
         update(Command::Script(Box::new(dynamo_protocol::datatypes::Script::new("return 1")))),
         update(Command::Read),
         update(Command::Delete),
+        Request::Snapshot(Snapshot::new(vec![grouped.clone()])),
+        Request::Commit(Commit::new(vec![delete], RequestId(2))),
         Request::GetBucket { bucket: bucket() },
         Request::ListBuckets,
         Request::BucketSizes { after: None, options },

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 
 use dynamo_types::Bucket;
 
+/// The patterns whose prefix is not itself a valid name.
+const WHOLE_KINDS: [&str; 7] = ["@*", ":*", "@:*", "+*", "@+*", ":+*", "@:+*"];
+
 /// Some buckets, or by default all of them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BucketScope {
@@ -20,7 +23,7 @@ impl BucketScope {
         if patterns.is_empty() || patterns.contains(&"*") {
             return Err("name some buckets, or leave `buckets` out to allow all".to_owned());
         }
-        for pattern in patterns.iter().filter(|pattern| !["@*", ":*", "@:*"].contains(pattern)) {
+        for pattern in patterns.iter().filter(|pattern| !WHOLE_KINDS.contains(pattern)) {
             let name = pattern.strip_suffix('*').unwrap_or(pattern);
             Bucket::parse(name.to_owned())
                 .map_err(|error| format!("{pattern:?} matches no bucket: {error}"))?;
@@ -79,6 +82,29 @@ mod tests {
         ] {
             let scope = BucketScope::parse(&[pattern]).unwrap();
             assert_eq!(buckets.map(|bucket| scope.contains(bucket)), expected, "{pattern}");
+        }
+    }
+
+    #[test]
+    fn the_plus_of_a_grouped_bucket_is_part_of_its_name() {
+        let buckets = ["orders", "+orders", "@+orders", ":+orders", "@:+orders"];
+        for (pattern, expected) in [
+            ("orders", "orders"),
+            ("orders*", "orders"),
+            ("+orders", "+orders"),
+            (":orders*", ""),
+            ("+*", "+orders"),
+            ("@+*", "@+orders"),
+            (":+*", ":+orders"),
+            ("@:+*", "@:+orders"),
+            ("@*", "@+orders @:+orders"),
+        ] {
+            let scope = BucketScope::parse(&[pattern]).unwrap();
+            let inside = Vec::from_iter(buckets.into_iter().filter(|it| scope.contains(it)));
+            assert_eq!(inside.join(" "), expected, "{pattern}");
+        }
+        for pattern in ["+", "++*", "+:*", "+@a", "a+*"] {
+            assert!(BucketScope::parse(&[pattern]).is_err(), "{pattern}");
         }
     }
 

@@ -194,8 +194,8 @@ The only exception is `/v1/openapi.json`.
 [Roles](security.md#roles) says what each permission allows, and [Permissions](permissions.md) lists every route.
 
 A token with a `buckets` list can access only those buckets. Each entry is either a bucket name, such as `carts` or `@redis-0`, or
-a prefix followed by `*`. The `:` that marks a linearizable bucket is part of the bucket's name. For example, the entry `@*`
-covers the bucket `@:redis-0`, but the entry `@redis-*` does not. Bucket listings, the overview and the status page hide all other
+a prefix followed by `*`. The prefixes `@`, `:` and `+` are part of a bucket's name. For example, `@*` covers `@:redis-0`, but
+`@redis-*` does not, and `orders` does not cover `+orders`. Bucket listings, the overview and the status page hide all other
 buckets. A token with a `buckets` list cannot change the cluster's membership, even with the `admin` permission.
 
 If none of `http.tokens`, `http.token` and `http.token_file` is set, a node on a loopback address accepts requests from

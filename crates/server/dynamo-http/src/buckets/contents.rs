@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use axum::body::Body;
+use bytes::Bytes;
 use dynamo_config::access::BucketScope;
 use dynamo_json::SizeBody;
 use dynamo_messages::{BucketSize, Options, Reply, Request};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Profile};
+use dynamo_types::{Bucket, BucketError, BucketPolicy, BucketSettings, Profile};
 use http::Response;
 
 use super::{BucketBody, BucketsBody, ListedBucketBody};
@@ -49,6 +50,11 @@ async fn sizes_within(
     }
 }
 
+/// `next` is not percent-encoded, so the `+` of a grouped bucket may come back as a space.
+fn parse_after(name: Bytes) -> Result<Bucket, BucketError> {
+    Bucket::parse(Vec::from_iter(name.iter().map(|byte| if *byte == b' ' { b'+' } else { *byte })))
+}
+
 /// `GET /v1/buckets?all=true`.
 pub(super) async fn list_all(
     state: &HttpState,
@@ -56,7 +62,7 @@ pub(super) async fn list_all(
     mut query: Query,
 ) -> Result<Response<Body>, Problem> {
     let pages = Scope::new(Kind::Buckets, None, b"");
-    let after = pages.take_after(&mut query, Bucket::parse)?;
+    let after = pages.take_after(&mut query, parse_after)?;
     let options = query.options(state.known_replication()?)?;
     query.finish()?;
     let (sizes, next) = sizes_within(state, scope, after.clone(), options).await?;

@@ -42,11 +42,16 @@ pub(super) async fn list_all(
         return Ok(());
     }
     let row = |usage: &BucketUsage| {
+        let figures = match (usage.is_exact, usage.info.bucket.is_grouped()) {
+            (true, _) => "counted",
+            (false, true) => "at least",
+            (false, false) => "estimated",
+        };
         vec![
             usage.info.bucket.to_string(),
             usage.keys.to_string(),
             usage.bytes.to_string(),
-            if usage.is_exact { "counted" } else { "estimated" }.to_owned(),
+            figures.to_owned(),
             super::profile_name(&usage.info.bucket, usage.info.settings).to_owned(),
             if usage.info.version > 0 { "own" } else { "default" }.to_owned(),
         ]
