@@ -14,6 +14,7 @@ WAIT_MS_MAX = 50_000
 # Only an authority can make a certificate. schemathesis runs in the directory of the cluster.
 CERTIFICATE = Path("client/identity/certificate.pem")
 LIMITS = {"value_bytes_max": 1 << 20, "siblings_max": 100}
+TRANSACTION_KEYS_MAX = 32
 
 
 def before_call(_context: Any, case: Any, _options: Any) -> None:
@@ -30,6 +31,10 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
     if deadline.isascii() and deadline.isdigit() and len(deadline) <= len(FAR_DEADLINE):
         headers["Dynamo-Deadline"] = FAR_DEADLINE
     if case.meta is None or not case.meta.generation.mode.is_positive:
+        # A space that is encoded as `+` would turn an invalid name into that of a grouped bucket.
+        bucket = (case.path_parameters or {}).get("bucket")
+        if isinstance(bucket, str) and "+" in bucket:
+            case.path_parameters["bucket"] = bucket.replace("+", "%20")
         return
 
     # Only a node can make a cursor or a context.
@@ -54,6 +59,8 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
         query["all"] = "true"
     if query.keys() & {"from", "below"}:
         query.setdefault("order", "asc")
+    if "snapshot" in query and not takes_transactions(case):
+        del query["snapshot"]
     fit_to_node(query)
     case.query = query
     if isinstance(case.body, dict):
@@ -61,6 +68,9 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
         if "keys" in case.body:
             empty = ("", {"base64": ""})
             case.body["keys"] = ["k" if key in empty else key for key in case.body["keys"]]
+            if str(query.get("snapshot")).lower() == "true":
+                keys = case.body["keys"][:TRANSACTION_KEYS_MAX]
+                case.body["keys"] = [distinct_key(position, key) for position, key in enumerate(keys)]
         if "certificate" in case.body:
             case.body["certificate"] = CERTIFICATE.read_text()
         for command in case.body.get("commands", []):
@@ -90,6 +100,15 @@ def is_linearizable(case: Any) -> bool:
     return ":" in unquote(str((case.path_parameters or {}).get("bucket")))
 
 
+def takes_transactions(case: Any) -> bool:
+    return unquote(str(case.path_parameters["bucket"])).startswith(":+")
+
+
+def distinct_key(position: int, key: Any) -> str:
+    """The keys of one request differ, and belong to one group."""
+    return f"group/{position}/{key[:200] if isinstance(key, str) else ''}"
+
+
 def drop_quorums(case: Any, query: dict[str, Any]) -> None:
     """A majority decides in a linearizable bucket, so only its listings choose a quorum."""
     query.pop("w", None)
@@ -103,10 +122,13 @@ def drop_quorums(case: Any, query: dict[str, Any]) -> None:
 
 
 def fit_operations(case: Any) -> None:
-    """The keys of a batch differ, and its operations suit the kind of bucket."""
+    """The keys of a batch or a commit differ, and its operations suit the route and the kind of bucket."""
     for position, operation in enumerate(case.body["operations"]):
-        key = operation["key"]
-        operation["key"] = f"{position}/{key[:200] if isinstance(key, str) else ''}"
+        operation["key"] = distinct_key(position, operation["key"])
+        if operation["op"] == "check" and case.path == "/v1/write/{bucket}":
+            operation["op"] = "delete"
+        if operation["op"] == "check" and not operation.get("only_if"):
+            operation["only_if"] = "absent"
         unsuitable = ["context", "only_if" if operation.get("if_match") else "if_match"]
         if not is_linearizable(case):
             unsuitable += ["if_match", "only_if"]

@@ -12,6 +12,7 @@ use dynamo_messages::{Reply, Request};
 use dynamo_service::load::Exchange;
 use dynamo_service::metrics::Route;
 use dynamo_service::request_log::{RequestDetails, visibility};
+use dynamo_types::Key;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, Uri};
 
 use crate::access::Client;
@@ -76,6 +77,13 @@ pub(crate) fn details<'a>(
     }
     details.request_id = request_id.map(HeaderValue::as_bytes);
     details
+}
+
+/// Attaches the key under which the request log shows a commit or a snapshot, whose path has none.
+pub(crate) fn with_key(answer: Result<Response<Body>, Problem>, key: Key) -> Response<Body> {
+    let mut response = answer.unwrap_or_else(Problem::into_response);
+    response.extensions_mut().insert(key);
+    response
 }
 
 /// Counts an answered request for its client and its bucket.

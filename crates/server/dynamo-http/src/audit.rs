@@ -106,6 +106,7 @@ mod tests {
             ("/v1/changes/carts", "/v1/changes/carts"),
             ("/v1/get/carts", "/v1/get/carts"),
             ("/v1/write/carts", "/v1/write/carts"),
+            ("/v1/commit/:+bank/secret", "/v1/commit/:+bank/{key}"),
             ("/kv/carts/secret", "{unknown}"),
             ("/v1/buckets/carts", "/v1/buckets/carts"),
             ("/v1/cluster/plan", "/v1/cluster/plan"),

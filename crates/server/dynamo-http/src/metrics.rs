@@ -5,12 +5,14 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use dynamo_service::metrics::{Histogram, Route, TextFormat};
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, Uri};
 
+use crate::objects::multi_get::is_snapshot;
 use crate::target;
 
 /// The route under which the metrics count a request.
-pub(crate) fn route_of(method: &Method, path: &str) -> Route {
+pub(crate) fn route_of(method: &Method, uri: &Uri) -> Route {
+    let path = uri.path();
     if let Some(rest) = path.strip_prefix("/v1/kv/") {
         return match *method {
             Method::PUT | Method::PATCH | Method::POST => Route::Put,
@@ -19,8 +21,12 @@ pub(crate) fn route_of(method: &Method, path: &str) -> Route {
             _ => Route::List,
         };
     }
+    // A snapshot or a commit takes one Paxos round, so it counts like a get or a put, as for native clients.
     if path.starts_with(target::MULTI_GET) {
-        return Route::MultiGet;
+        return if is_snapshot(uri) { Route::Get } else { Route::MultiGet };
+    }
+    if path.starts_with(target::COMMIT) {
+        return Route::Put;
     }
     if path.starts_with(target::BATCH_WRITE) {
         return Route::BatchWrite;

@@ -1,13 +1,17 @@
 //! Objects: get, put, renew, and delete. `typed` serves typed buckets.
 //!
 //! `listing` and `multi_get` serve many keys. They read values with `batches`, and encode them with
-//! `objects_body`. `batch_write` puts and deletes many keys.
+//! `objects_body`. `batch_write` puts and deletes many keys. `commit` and `snapshot` write and read several
+//! keys of one group atomically. `operations` parses batch writes and commits.
 
 pub(crate) mod batch_write;
 mod batches;
+pub(crate) mod commit;
 pub(crate) mod listing;
 pub(crate) mod multi_get;
 mod objects_body;
+mod operations;
+mod snapshot;
 pub(crate) mod typed;
 
 use std::sync::Arc;
@@ -20,9 +24,9 @@ use dynamo_messages::{
     Mutation, ObjectReply, Receipt, Reply, ReplyExtras, Request as StoreRequest, RequestExtras,
 };
 use dynamo_service::problem::describe_linearizable;
-use dynamo_service::quota::SMALL_BYTES_MAX;
+use dynamo_service::quota::{SMALL_BYTES_MAX, Share};
 use dynamo_types::limits::{CONTENT_TYPE_BYTES_MAX, CONTEXT_TEXT_BYTES_MAX, CONTEXTS_PER_PUT_MAX};
-use dynamo_types::{ObjectName, QuorumMet, RequestId, WallTime};
+use dynamo_types::{Bucket, ObjectName, QuorumMet, RequestId, WallTime};
 use dynamo_versioning::Content;
 use http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
@@ -382,6 +386,15 @@ async fn mutate(
     Ok(response)
 }
 
+/// A large value may outlive its request while it waits for a slow replica, so it takes its own part of `memory`.
+fn hold_value(content: &mut Content, memory: &mut Share) {
+    if let Content::Value { bytes, .. } = content
+        && bytes.len() > SMALL_BYTES_MAX
+    {
+        *bytes = memory.split_off(bytes.len()).tie_to(std::mem::take(bytes));
+    }
+}
+
 fn receipt_value(receipt: Receipt, quorum: QuorumMet) -> HeaderValue {
     let Receipt { copies, synced, nodes, zones, hints } = receipt;
     let mut text =
@@ -449,7 +462,7 @@ fn request_id(
     headers: &HeaderMap,
 ) -> Result<RequestId, Problem> {
     match idempotency_key(headers)? {
-        Some(key) => Ok(derive_request_id(state, name, key)),
+        Some(key) => Ok(derive_request_id(state, &name.bucket, name.key.as_bytes(), key)),
         None => random_request_id(),
     }
 }
@@ -465,13 +478,14 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<&[u8]>, Problem> {
     Ok(Some(key))
 }
 
-fn derive_request_id(state: &HttpState, name: &ObjectName, key: &[u8]) -> RequestId {
+/// `subject` is the key of a single write, or the group of a commit.
+fn derive_request_id(state: &HttpState, bucket: &Bucket, subject: &[u8], key: &[u8]) -> RequestId {
     // The hash is keyed with the cluster's secret, so that nobody can guess the id of another
     // client's put. The length stands before each part, so that two different triples never hash
     // the same bytes.
     let mut hasher = blake3::Hasher::new_keyed(&state.facts.secret.0);
     hasher.update(b"idempotency key");
-    for part in [name.bucket.as_bytes(), name.key.as_bytes(), key] {
+    for part in [&bucket.as_bytes()[..], subject, key] {
         hasher.update(&u64::try_from(part.len()).expect("short").to_be_bytes());
         hasher.update(part);
     }

@@ -30,6 +30,8 @@ pub struct Problem {
     pub needed: Option<u8>,
     /// How long the client should wait before it tries again.
     pub retry_after_ms: Option<u32>,
+    /// The positions of a commit's operations whose conditions failed.
+    pub failed: Vec<u32>,
     /// Further headers of the response.
     pub headers: Vec<(HeaderName, HeaderValue)>,
 }
@@ -49,6 +51,10 @@ pub(crate) struct ProblemBody<'a> {
     needed: Option<u8>,
     #[serde(skip_serializing_if = "Option::is_none")]
     retry_after_ms: Option<u32>,
+    /// For a commit: the positions of the operations whose conditions failed, counted from 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    failed: Option<Vec<u32>>,
 }
 
 impl Problem {
@@ -56,7 +62,15 @@ impl Problem {
     pub fn new(kind: ProblemKind, detail: impl Into<String>) -> Self {
         let detail = detail.into();
         let (reached, needed, retry_after_ms) = (None, None, None);
-        Self { kind, detail, reached, needed, retry_after_ms, headers: Vec::new() }
+        Self {
+            kind,
+            detail,
+            reached,
+            needed,
+            retry_after_ms,
+            failed: Vec::new(),
+            headers: Vec::new(),
+        }
     }
 
     /// A temporary problem: the client may try again after this time.
@@ -154,6 +168,7 @@ impl Problem {
             reached: self.reached,
             needed: self.needed,
             retry_after_ms: self.retry_after_ms,
+            failed: (!self.failed.is_empty()).then(|| self.failed.clone()),
         }
     }
 

@@ -61,7 +61,7 @@ pub(crate) fn serve(
 ) -> RunToEnd<Result<Response<WatchedBody>, Infallible>> {
     connection.phase.request();
     connection.slot.note_busy();
-    let route = route_of(request.method(), request.uri().path());
+    let route = route_of(request.method(), request.uri());
     // Health checks take no place, so nothing would bound the abandoned ones.
     let abandoned = (route != Route::Health).then(|| connection.abandoned.clone());
     // `respond` switches to the request's tenant, once it has checked the token.
@@ -146,7 +146,8 @@ async fn respond(
     state.door.log_request(route, took, worst, || {
         let id = request_id.as_ref();
         let mut details = activity::details((route, uri.path()), connection.address, &client, id);
-        details.key = details.key.or_else(|| in_batch.map(|worst| worst.key.clone()));
+        let in_body = in_batch.map(|worst| &worst.key).or_else(|| response.extensions().get());
+        details.key = details.key.or_else(|| in_body.cloned());
         details
     });
     state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));

@@ -50,6 +50,7 @@ routes! {
     objects::renew => Some(Write),
     objects::delete => Some(Write),
     objects::batch_write::write => Some(Write),
+    objects::commit::commit => Some(Write),
     // Commands that change the value also need `Write`.
     objects::typed::update => Some(Read),
     explain::explain => Some(Read),

@@ -39,14 +39,16 @@ pub(crate) const OBJECTS: &str = "/v1/kv/";
 pub(crate) const MULTI_GET: &str = "/v1/get/";
 /// Path prefix of batch writes.
 pub(crate) const BATCH_WRITE: &str = "/v1/write/";
+/// Path prefix of commits.
+pub(crate) const COMMIT: &str = "/v1/commit/";
 /// Path prefix of explanations, which show what each replica of an object holds.
 pub(crate) const EXPLAIN: &str = "/v1/explain/";
 /// Path prefix of the feeds of changed keys.
 pub(crate) const CHANGES: &str = "/v1/changes/";
 
 /// The prefixes that are followed by a bucket.
-pub(crate) const BEFORE_BUCKET: [&str; 6] =
-    [OBJECTS, MULTI_GET, BATCH_WRITE, EXPLAIN, CHANGES, "/v1/buckets/"];
+pub(crate) const BEFORE_BUCKET: [&str; 7] =
+    [OBJECTS, MULTI_GET, BATCH_WRITE, COMMIT, EXPLAIN, CHANGES, "/v1/buckets/"];
 
 /// The object that a path names after the prefix.
 pub(crate) fn object(path: &str, prefix: &str) -> Result<ObjectName, Problem> {
@@ -60,9 +62,10 @@ pub(crate) fn object(path: &str, prefix: &str) -> Result<ObjectName, Problem> {
     Ok(ObjectName { bucket, key })
 }
 
-/// The name of the bucket in the path of an object or a batch write, unchecked.
+/// The name of the bucket in the path of a request that reads or writes objects, unchecked.
 pub(crate) fn bucket_of_object(path: &str) -> Cow<'_, [u8]> {
-    let rest = path.strip_prefix(OBJECTS).or_else(|| path.strip_prefix(BATCH_WRITE));
+    let rest =
+        [OBJECTS, MULTI_GET, BATCH_WRITE, COMMIT].iter().find_map(|it| path.strip_prefix(it));
     let rest = rest.unwrap_or_default().as_bytes();
     percent_encoding::percent_decode(rest.split(|byte| *byte == b'/').next().unwrap_or_default())
         .into()

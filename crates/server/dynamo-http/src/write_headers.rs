@@ -20,7 +20,9 @@ pub(crate) fn check(path: &str, headers: &HeaderMap) -> Result<(), Problem> {
             CONTENT_RANGE | RANGE => {
                 "a write replaces the whole value; send all of it, without this header"
             }
-            IF_MATCH | IF_NONE_MATCH if path.starts_with(target::BATCH_WRITE) => {
+            IF_MATCH | IF_NONE_MATCH
+                if path.starts_with(target::BATCH_WRITE) || path.starts_with(target::COMMIT) =>
+            {
                 "give each operation its own `if_match` or `only_if`"
             }
             // The status is not 412, which would claim that the condition was checked and is false.
@@ -53,7 +55,7 @@ pub(crate) fn cannot_honour(name: &HeaderName, reason: &str) -> Problem {
 /// Whether the path leads to a key of a linearizable bucket. The handler checks the key itself.
 fn takes_conditions(path: &str) -> bool {
     let bucket = Bucket::parse(target::bucket_of_object(path).into_owned());
-    bucket.is_ok_and(|bucket| bucket.is_linearizable())
+    path.starts_with(target::OBJECTS) && bucket.is_ok_and(|bucket| bucket.is_linearizable())
 }
 
 fn lists_only(value: &HeaderValue, coding: &[u8]) -> bool {

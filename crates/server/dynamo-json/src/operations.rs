@@ -1,4 +1,6 @@
-//! The operations of a batch write in JSON. The doc comments are their descriptions in OpenAPI.
+//! The operations of a batch write or a commit in JSON. The doc comments are their descriptions in OpenAPI.
+
+use std::fmt::Display;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,11 +8,14 @@ use dynamo_messages::Precondition;
 use dynamo_types::limits::CONTENT_TYPE_BYTES_MAX;
 use dynamo_types::{Bytes, Expiry};
 use dynamo_versioning::Content;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::typed::{BytesBody, PresenceBody, expiry};
 use crate::{fields, parse_version};
+
+/// The size of a commit's JSON. Its values take 1.4 MiB in base64, and twice as much in UTF-16.
+pub const COMMIT_BODY_BYTES_MAX: usize = 4 << 20;
 
 /// Puts and deletes of different keys.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -58,6 +63,30 @@ pub enum OperationBody {
         if_match: Option<String>,
         only_if: Option<PresenceBody>,
     },
+    /// Only in a commit: leaves the key unchanged, and needs `if_match`, `only_if` or `context`.
+    Check {
+        key: BytesBody,
+        context: Option<String>,
+        #[schema(pattern = "^\"[1-9][0-9]{0,18}-[0-9a-f]{16}\"$")]
+        if_match: Option<String>,
+        only_if: Option<PresenceBody>,
+    },
+}
+
+/// The result of a commit.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Committed)]
+#[non_exhaustive]
+pub struct CommittedBody {
+    /// The ETag of each put with its quotes, in the order of the operations.
+    pub etags: Vec<String>,
+}
+
+impl CommittedBody {
+    /// Takes the versions of the puts, without quotes.
+    pub fn new(versions: impl IntoIterator<Item = impl Display>) -> Self {
+        Self { etags: versions.into_iter().map(|version| format!("\"{version}\"")).collect() }
+    }
 }
 
 /// A decoded [`OperationBody`].
@@ -66,8 +95,8 @@ pub enum OperationBody {
 pub struct Operation {
     /// Its length is not checked yet.
     pub key: Bytes,
-    /// The value of a put, or the tombstone of a delete.
-    pub content: Content,
+    /// The value of a put, or the tombstone of a delete. A check has neither.
+    pub content: Option<Content>,
     /// Any number of contexts, separated by commas.
     pub contexts: String,
     /// `None` leaves the expiry to the bucket.
@@ -79,13 +108,16 @@ pub struct Operation {
 impl OperationBody {
     /// The error message specifies the invalid field.
     pub fn decode(self) -> Result<Operation, String> {
-        let (Self::Put { if_match, only_if, .. } | Self::Delete { if_match, only_if, .. }) = &self;
+        let (Self::Put { if_match, only_if, .. }
+        | Self::Delete { if_match, only_if, .. }
+        | Self::Check { if_match, only_if, .. }) = &self;
         let condition = condition(if_match.as_deref(), *only_if)?;
         let (key, context, content, expiry) = match self {
             Self::Put { key, value, content_type, expiry_ms, expires_at, context, .. } => {
-                (key, context, content(&value, content_type)?, expiry(expiry_ms, expires_at)?)
+                (key, context, Some(content(&value, content_type)?), expiry(expiry_ms, expires_at)?)
             }
-            Self::Delete { key, context, .. } => (key, context, Content::Tombstone, None),
+            Self::Delete { key, context, .. } => (key, context, Some(Content::Tombstone), None),
+            Self::Check { key, context, .. } => (key, context, None, None),
         };
         let contexts = context.unwrap_or_default();
         Ok(Operation { key: key.decode()?, content, contexts, expiry, condition })

@@ -8,24 +8,26 @@ use dynamo_json::typed::BytesBody;
 use dynamo_messages::RequestExtras;
 use dynamo_types::Key;
 use dynamo_types::limits::LIST_LIMIT_MAX;
-use http::{Request, Response};
+use http::{Request, Response, Uri};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::batches::{Deadline, Reads};
 use super::objects_body::{Objects, ObjectsWriter};
+use super::snapshot;
 use super::typed::{SHORT_TEXT_BYTES_MAX, count_outside_strings};
-use crate::body;
-use crate::openapi::parameters::{InBucket, ObjectQuorum, QuorumSizes, Timeout};
+use crate::openapi::parameters::{AtOneInstant, InBucket, ObjectQuorum, QuorumSizes, Timeout};
 use crate::problem::{Problem, ProblemKind};
 use crate::router::json_response;
 use crate::state::HttpState;
 use crate::target::{self, Query};
+use crate::{activity, body};
 
 /// A client can pass on a whole page of a listing or a change feed.
 const KEYS_MAX: usize = LIST_LIMIT_MAX as usize;
 /// Enough for [`KEYS_MAX`] of the longest keys in base64.
 const BODY_BYTES_MAX: usize = 2 << 20;
+const SNAPSHOT: &str = "snapshot";
 
 /// The keys to read.
 #[derive(Deserialize, ToSchema)]
@@ -38,11 +40,11 @@ struct WantedKeys {
 
 /// Get many objects
 ///
-/// Each key is read separately, so the result is not a snapshot. If `more` is true, the objects
+/// Without `snapshot`, each key is read separately. If `more` is true, the objects
 /// cover only the first keys; send another request for the remaining keys.
 #[utoipa::path(
     post, path = "/v1/get/{bucket}", operation_id = "get_objects", tag = "objects",
-    params(InBucket, QuorumSizes, ObjectQuorum, Timeout),
+    params(InBucket, QuorumSizes, ObjectQuorum, Timeout, AtOneInstant),
     request_body(content = WantedKeys, example = json!({"keys": ["alice", "bob"]})),
     responses((status = 200, description = "At least the first object.", body = Objects<'_>)),
 )]
@@ -55,15 +57,27 @@ pub(crate) async fn get(
     let mut extras = RequestExtras::default();
     extras.quorum = query.scope();
     let options = query.options(state.known_replication()?)?;
+    let is_snapshot = query.flag(SNAPSHOT)?;
     query.finish()?;
     let keys = receive_keys(&state, request).await?;
     crate::deadline::check(&state)?;
+    if is_snapshot {
+        let first = keys[0].clone();
+        let response = snapshot::get(&state, &bucket, keys, (options, extras)).await;
+        return Ok(activity::with_key(response, first));
+    }
     let reads = Reads { bucket, options, extras, deadline: Deadline::new(&state, options) };
     let writer = reads.run(&state, &keys, ObjectsWriter::default()).await?;
     let more = writer.handled() < keys.len();
     Ok(json_response(writer.finish(more, None)))
 }
 
+/// Whether the query of a multi-get asks for a snapshot.
+pub(crate) fn is_snapshot(uri: &Uri) -> bool {
+    Query::parse(uri.query()).and_then(|mut query| query.flag(SNAPSHOT)) == Ok(true)
+}
+
+/// Returns at least one key.
 async fn receive_keys(state: &HttpState, request: Request<Body>) -> Result<Vec<Key>, Problem> {
     let expected = body::expected_bytes(request.body(), BODY_BYTES_MAX);
     let _memory = state.door.reserve_request(expected)?;

@@ -143,6 +143,14 @@ impl Found {
     }
 }
 
+/// The response for a snapshot. It takes its reply memory in one piece, so an idle node always has room for it.
+pub(super) fn whole(door: &Door, objects: &[Found]) -> Result<axum::body::Body, NoRoom> {
+    let mut elements = Elements::default();
+    objects.iter().for_each(|found| elements.append(|json| found.write(json)));
+    elements.seal_if_large(door.reserve_reply(elements.tail.len())?);
+    Ok(ObjectsWriter { objects: elements, ..ObjectsWriter::default() }.finish(false, None))
+}
+
 /// Builds the response. The default writer is for a multi-get.
 #[derive(Default)]
 pub(super) struct ObjectsWriter {

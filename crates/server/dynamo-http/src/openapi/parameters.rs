@@ -26,7 +26,8 @@ macro_rules! groups {
 groups! {
     InBucket {
         Path "bucket": bucket(),
-            "A bucket exists as soon as it is used. With `@` it is typed, and with `:` linearizable.";
+            "A bucket exists as soon as it is used. With `@` it is typed, with `:` linearizable, and \
+             with `+` grouped.";
     }
     InPlainBucket {
         Path "bucket": name_after(""),
@@ -35,6 +36,10 @@ groups! {
     InTypedBucket {
         Path "bucket": name_after("@"),
             "A typed bucket. It exists as soon as it is used. With `@:`, it is linearizable.";
+    }
+    InTransactionBucket {
+        Path "bucket": bucket_name(r":\+"),
+            "A linearizable grouped bucket. It exists as soon as it is used.";
     }
     OfKey {
         Path "key": key(), "Any bytes, percent-encoded. The limit on its length counts bytes.";
@@ -71,6 +76,11 @@ groups! {
     WithValues {
         Query "values": ObjectBuilder::new().schema_type(Type::Boolean),
             "Also return the keys' values, in `objects`.";
+    }
+    AtOneInstant {
+        Query "snapshot": ObjectBuilder::new().schema_type(Type::Boolean),
+            "Read all keys at one instant. This needs a bucket whose name begins with `:+`, and at \
+             most 32 different keys that are equal up to their first `/`.";
     }
     PageOfKeys {
         Query "prefix": text().max_length(Some(KEY_BYTES_MAX)), "Only keys that begin with it.";
@@ -141,7 +151,11 @@ fn bucket() -> ObjectBuilder {
 }
 
 fn name_after(prefix: &str) -> ObjectBuilder {
-    text().pattern(Some(format!("^{prefix}:?[A-Za-z0-9._-]+$"))).max_length(Some(BUCKET_BYTES_MAX))
+    bucket_name(&format!(r"{prefix}:?\+?"))
+}
+
+fn bucket_name(prefixes: &str) -> ObjectBuilder {
+    text().pattern(Some(format!("^{prefixes}[A-Za-z0-9._-]+$"))).max_length(Some(BUCKET_BYTES_MAX))
 }
 
 fn key() -> ObjectBuilder {
