@@ -7,6 +7,7 @@ mod in_flight;
 mod json;
 mod late_writes;
 mod revocations;
+mod transactions;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -632,7 +633,12 @@ pub(crate) fn unexpected() -> Failed {
 
 /// The failure of a request that the client refuses in place of the node.
 pub(crate) fn invalid(reason: Invalid, detail: String) -> Failed {
+    refused(Failure::Invalid { reason, detail })
+}
+
+/// Like [`invalid`], with the failure that the node would report.
+pub(crate) fn refused(failure: Failure) -> Failed {
     let mut failed = Failed::none_yet();
-    failed.add(AttemptError::Refused(Failure::Invalid { reason, detail }));
+    failed.add(AttemptError::Refused(failure));
     failed
 }

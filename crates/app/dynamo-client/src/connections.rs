@@ -11,13 +11,13 @@ use bytes::Bytes;
 use dynamo_messages::listing::LISTED_VALUES_FROM;
 use dynamo_messages::range::RANGES_FROM;
 use dynamo_messages::{
-    ACTIVITY_FROM, ATTEMPTS_FROM, BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, Invalid,
-    LINEARIZABLE_FROM, RESIZING_FROM, Reply, Request, decode_client, encode_client,
+    ACTIVITY_FROM, ATTEMPTS_FROM, BULK_ID_BIT, ClientFrame, EXTRAS_FROM, Failure, GROUPS_FROM,
+    Invalid, LINEARIZABLE_FROM, RESIZING_FROM, Reply, Request, decode_client, encode_client,
 };
 use dynamo_transport::{
     DisconnectReason, Event, Events, Lane, Link, LinkId, LinkSender, PeerName, Role, SendError,
 };
-use dynamo_types::{Format, NodeId};
+use dynamo_types::{Bucket, Format, NodeId};
 use dynamo_versioning::Content;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
@@ -225,6 +225,9 @@ impl NodeLink {
     /// The request in a form that the node can read. An older node would close the link on a form
     /// that it does not know.
     fn readable(&self, request: Request) -> Result<Request, AttemptError> {
+        if self.format < GROUPS_FROM && needs_groups(&request) {
+            return Err(self.too_old("a grouped bucket", GROUPS_FROM));
+        }
         if self.format < LISTED_VALUES_FROM
             && let Request::ListObjects { bucket, after, prefix, limit, options } = request
         {
@@ -535,6 +538,15 @@ fn node_of(link: &Link) -> Option<NodeId> {
 /// The name of a node in its certificate.
 pub(crate) fn peer_name(node: NodeId) -> PeerName {
     PeerName::new(&node.to_string()).expect("hexadecimal digits are a DNS label")
+}
+
+/// Whether only nodes from [`GROUPS_FROM`] on can decode the request.
+fn needs_groups(request: &Request) -> bool {
+    match request.plain() {
+        Request::Commit(_) | Request::Snapshot(_) => true,
+        Request::Measurements { bucket } => bucket.is_grouped(),
+        other => other.bucket().is_some_and(Bucket::is_grouped),
+    }
 }
 
 /// Whether nodes below [`EXTRAS_FROM`] know this kind of request.

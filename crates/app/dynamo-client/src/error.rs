@@ -333,6 +333,48 @@ writing_error! {
     SettingsError
 }
 
+writing_error! {
+    /// Why a commit failed, or was not confirmed. Even after an unknown outcome, either all of its writes
+    /// take effect or none.
+    CommitError, and
+    /// Not applied. At least one key does not meet its condition.
+    #[error("not applied: the conditions of operations{failed:?} do not hold")]
+    ConditionFailed {
+        /// The positions of these entries, counted from 0, in ascending order.
+        failed: Vec<usize>,
+    },
+}
+
+/// Why [`Client::transact`](crate::Client::transact) failed, or was not confirmed.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum TransactError {
+    /// Not applied. Another client changed a key between each snapshot and its commit.
+    #[error("not applied: other clients changed the keys during each of {attempts} attempts")]
+    Contended {
+        /// How often the function was called.
+        attempts: u32,
+    },
+    /// Not applied. A snapshot failed.
+    #[error("not applied: cannot read the keys")]
+    Read(#[source] GetError),
+    /// The commit was not applied, or not confirmed. After an
+    /// [unknown outcome](CommitError::OutcomeUnknown), another call may apply the change a second time.
+    #[error(transparent)]
+    Commit(#[from] CommitError),
+}
+
+impl TransactError {
+    /// Whether it is certain that nothing was applied.
+    #[must_use]
+    pub fn is_not_applied(&self) -> bool {
+        match self {
+            Self::Contended { .. } | Self::Read(_) => true,
+            Self::Commit(error) => error.is_not_applied(),
+        }
+    }
+}
+
 /// Why a delete failed, or was not confirmed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DeleteError {

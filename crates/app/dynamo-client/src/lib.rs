@@ -37,6 +37,12 @@
 //! These requests go to the key's home, the first replica that answers. The client never repeats
 //! such a write after an attempt whose outcome is unknown, because it could take effect twice.
 //!
+//! # Transactions
+//! In a bucket whose name begins with `:+`, keys that are equal up to their first `/` form a group.
+//! [`Client::snapshot`] reads several keys of a group at one instant, [`Client::commit`] writes them
+//! atomically, and [`Client::transact`] combines both. Unlike a single write, a commit is resent after
+//! an unknown outcome if its conditions rule out that it takes effect twice.
+//!
 //! # Changed keys
 //! [`Client::changes`] follows the keys that change in a bucket, and can wait for the next one. A
 //! wait adds to the timeouts. If its node stops or dies, another node waits for the rest of the time.
@@ -76,14 +82,15 @@ pub use client::{Client, Revocable, Revoked};
 pub use client_file::{ClientFile, ClientFileError};
 pub use config::ClientConfig;
 pub use error::{
-    ChangeError, ChangesError, ConnectError, DeleteBucketError, DeleteError, DescribeError,
-    GetError, ListError, ModifyError, PutError, RenewError, RepeatedKey, SeedError, SettingsError,
-    UnknownZone, UpdateError,
+    ChangeError, ChangesError, CommitError, ConnectError, DeleteBucketError, DeleteError,
+    DescribeError, GetError, ListError, ModifyError, PutError, RenewError, RepeatedKey, SeedError,
+    SettingsError, TransactError, UnknownZone, UpdateError,
 };
 pub use operation::{
-    AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Changes, Context, Delete,
-    DeleteBucket, DeleteEntry, DeleteMany, Edit, Get, GetMany, List, Modified, Modify, Object,
-    PlannedChange, Put, PutEntry, PutMany, Renew, Renewed, Stored, TypedKey, Update,
+    AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Changes, Commit, CommitEntry,
+    Committed, Context, Delete, DeleteBucket, DeleteEntry, DeleteMany, Edit, Get, GetMany,
+    GetSnapshot, List, Modified, Modify, Object, PlannedChange, Put, PutEntry, PutMany, Renew,
+    Renewed, Stored, Transact, Transacted, TypedKey, Update,
 };
 pub use version::{Condition, ParseVersionError, Version};
 

@@ -1,9 +1,10 @@
 //! Requests under construction: [`Get`], [`Put`], [`Renew`], [`Delete`], [`Modify`], [`List`],
-//! [`Changes`], and the [`Update`] of a [`TypedKey`]. Awaiting a request sends it, but listings and
-//! changes are read page by page.
+//! [`Changes`], [`GetSnapshot`], [`Commit`], [`Transact`], and the [`Update`] of a [`TypedKey`]. Awaiting
+//! a request sends it, but listings and changes are read page by page.
 
 mod batch;
 mod changes;
+mod commit;
 mod contents;
 mod edit;
 mod get;
@@ -13,6 +14,8 @@ mod modify;
 mod options;
 mod put;
 mod renew;
+mod snapshot;
+mod transact;
 mod typed;
 mod update;
 mod write_many;
@@ -24,6 +27,7 @@ use std::fmt;
 use crate::version::Version;
 
 pub use changes::Changes;
+pub use commit::{Commit, CommitEntry, Committed};
 pub use contents::{AllBuckets, BucketUsage, DeleteBucket};
 pub(crate) use edit::Codec;
 pub use edit::Edit;
@@ -33,6 +37,8 @@ pub use list::List;
 pub use modify::{Modified, Modify};
 pub use put::{Delete, Put};
 pub use renew::{Renew, Renewed};
+pub use snapshot::GetSnapshot;
+pub use transact::{Transact, Transacted};
 pub use typed::TypedKey;
 pub use update::Update;
 pub use write_many::{DeleteEntry, DeleteMany, PutEntry, PutMany};

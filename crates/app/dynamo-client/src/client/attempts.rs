@@ -64,6 +64,8 @@ pub(crate) struct CallOptions {
     /// Whether the request must not be repeated after an attempt that may have taken effect. Its
     /// one attempt may take the whole timeout.
     pub(crate) once: bool,
+    /// Whether the conditions of this linearizable write rule out that two attempts both take effect.
+    pub(crate) is_safe_to_resend: bool,
     /// Whether this is a read-modify-write update. A retry can only look up its first attempt.
     pub(crate) reads_first: bool,
     /// Whether this is a put or delete.
@@ -166,7 +168,8 @@ impl Client {
         let waits_until = clock::now() + options.wait;
         let deadline = self.deadline(options.timeout) + options.wait;
         // A linearizable bucket may take a retry for a second write.
-        let once = options.once || options.changes && options.is_linearizable();
+        let once = options.once
+            || options.changes && options.is_linearizable() && !options.is_safe_to_resend;
         let attempt_timeout = options.attempt_timeout.unwrap_or(inner.attempt_timeout);
         let mut failed = Failed::none_yet();
         // A write that is sent just before its deadline ends with an unknown outcome, so it leaves the

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dynamo_messages::{Invalid, SiblingReply};
 use dynamo_types::{Expiry, ObjectName};
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 
 use super::{Get, Put};
 use crate::client::Client;
@@ -18,7 +18,7 @@ use crate::retry::pause;
 use crate::version::{Condition, Version};
 
 /// The pauses between so many attempts add up to about the client's default timeout.
-const ATTEMPTS_DEFAULT: u32 = 25;
+pub(super) const ATTEMPTS_DEFAULT: u32 = 25;
 
 /// A read-modify-write under construction: see [`Client::modify`]. Await it to run it.
 #[must_use = "nothing is read or written until it is awaited"]
@@ -130,14 +130,9 @@ impl Rewrite {
                 )) => error.into(),
                 outcome => return outcome,
             };
-            let took = clock::now() - began;
-            let again_at = clock::now() + pause(attempts, Duration::ZERO, rand::random());
-            // A write that begins just before the deadline would turn a certain failure into an
-            // unknown outcome.
-            if attempts >= self.attempts_max || again_at + 2 * took >= deadline {
+            if attempts >= self.attempts_max || !back_off(attempts, began, deadline).await {
                 return Err(error);
             }
-            sleep_until(again_at).await;
         }
     }
 
@@ -171,6 +166,19 @@ impl Rewrite {
         let put = put.timeout(left());
         Ok(Modified { value: Some(value), version: put.answer().await?.version, is_written: true })
     }
+}
+
+/// Pauses after an attempt that `began` earlier and met a conflict. Returns `false` immediately if no time is
+/// left for another attempt.
+pub(super) async fn back_off(attempts: u32, began: Instant, deadline: Instant) -> bool {
+    let took = clock::now() - began;
+    let again_at = clock::now() + pause(attempts, Duration::ZERO, rand::random());
+    // A write that begins just before the deadline would turn a certain failure into an unknown outcome.
+    let has_time = again_at + 2 * took < deadline;
+    if has_time {
+        sleep_until(again_at).await;
+    }
+    has_time
 }
 
 impl<F> fmt::Debug for Modify<F> {

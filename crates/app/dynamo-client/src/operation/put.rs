@@ -19,6 +19,8 @@ use crate::clock;
 use crate::error::{DeleteError, GetError, PutError};
 use crate::outcome::Failed;
 
+pub(super) const CONTENT_TYPE_DEFAULT: &[u8] = b"application/octet-stream";
+
 /// What puts and deletes have in common.
 #[derive(Debug, Clone)]
 pub(super) struct Change {
@@ -185,7 +187,7 @@ impl Put {
     }
 
     pub(super) fn of(change: Change, value: Bytes) -> Self {
-        let content_type = Bytes::from_static(b"application/octet-stream");
+        let content_type = Bytes::from_static(CONTENT_TYPE_DEFAULT);
         Self { change, value, content_type }
     }
 

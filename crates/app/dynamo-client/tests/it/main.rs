@@ -19,4 +19,5 @@ mod repeated_calls;
 mod routing;
 mod time_limits;
 mod timeouts;
+mod transactions;
 mod updates;
