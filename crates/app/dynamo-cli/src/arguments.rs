@@ -85,6 +85,12 @@ pub enum Command {
     /// Stop all writes to these keys first. The command fails if any key with the prefix has a value
     /// afterwards. It is safe to run an interrupted deletion again.
     DeletePrefix(DeletePrefixArguments),
+    /// Writes several keys of one group atomically, and prints the ETag of each put.
+    ///
+    /// The file is the body of `POST /v1/commit/{bucket}`, with up to 32 puts, deletes and checks, as in
+    /// `{"operations": [{"op": "delete", "key": "acme/offer", "only_if": "present"}]}`. All keys must be
+    /// equal up to their first `/`. If any condition fails, nothing is written and the exit code is 7.
+    Commit(CommitOperationsArguments),
     /// Changes counters, sets, hashes and sorted sets.
     #[command(flatten)]
     Typed(TypedCommand),
@@ -161,7 +167,7 @@ pub enum Command {
 /// An object.
 #[derive(Debug, Args)]
 pub struct ObjectArguments {
-    /// The bucket.
+    /// The bucket. Its name may have the prefixes @ (typed), : (linearizable) and + (grouped), in this order.
     #[arg(value_parser = bucket)]
     pub bucket: Bucket,
     /// The key.
@@ -285,6 +291,24 @@ pub struct DeleteArguments {
     /// Options of the request.
     #[command(flatten)]
     pub request: RequestArguments,
+}
+
+/// `dynamo commit`.
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct CommitOperationsArguments {
+    /// The bucket. Its name must begin with `:+`.
+    #[arg(value_parser = bucket)]
+    pub bucket: Bucket,
+    /// The JSON file with the operations, or `-` to read stdin.
+    #[arg(value_parser = PathBufValueParser::new().try_map(dynamo_text::local_path_or_stream))]
+    pub file: PathBuf,
+    /// The total timeout, including the time to connect, such as 500ms or 3s.
+    #[arg(long, value_parser = humantime::parse_duration)]
+    pub timeout: Option<Duration>,
+    /// Prints JSON.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// `dynamo list`.
@@ -675,7 +699,10 @@ fn bucket(text: &str) -> Result<Bucket, dynamo_types::BucketError> {
 impl Command {
     /// The value of `--timeout`, if the command is a single request and has one.
     pub(crate) fn timeout_mut(&mut self) -> Option<&mut Duration> {
-        self.single_request()?.1.timeout.as_mut()
+        match self {
+            Self::Commit(arguments) => arguments.timeout.as_mut(),
+            _ => self.single_request()?.1.timeout.as_mut(),
+        }
     }
 
     /// The bucket and the options, if the command is a single request for one key.

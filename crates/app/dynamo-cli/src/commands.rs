@@ -6,6 +6,7 @@ mod bucket;
 mod change;
 mod changes;
 mod cluster;
+mod commit;
 mod delete_prefix;
 mod deletion;
 mod explain;
@@ -113,6 +114,7 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Renew(renew) => object::renew(&client, renew).await,
         Command::Delete(delete) => object::delete(&client, delete).await,
         Command::DeletePrefix(arguments) => delete_prefix::delete_prefix(&client, arguments).await,
+        Command::Commit(arguments) => commit::commit(&client, arguments).await,
         Command::Typed(command) => typed::run(&client, command).await,
         Command::List(list) => list::list(&client, list).await,
         Command::Changes(arguments) => changes::changes(&client, &arguments).await,

@@ -1,5 +1,6 @@
 //! Nodes in this process that share one map, and the files a client needs to reach them.
 
+mod commits;
 mod feeds;
 mod stale;
 
@@ -365,6 +366,9 @@ impl Store {
         let (request, extras) = request.into_parts();
         if let Some(reply) = self.stale_reply(node, &request) {
             return reply;
+        }
+        if let Request::Commit(commit) = &request {
+            return self.commit(commit);
         }
         if let (Request::PutBucket { bucket, .. }, Some(setting)) = (&request, extras.feed) {
             self.feeds.set(bucket, setting);

@@ -15,6 +15,7 @@ fn completions_are_printed_for_each_shell() {
         assert!(completions.status.success(), "{}", text(&completions.stderr));
         let script = text(&completions.stdout);
         assert!(script.contains("explain") && script.contains("expiry-seconds"), "{shell}");
+        assert!(shell == "bash" || script.contains("Writes several keys of one group"), "{shell}");
     }
 }
 
@@ -24,9 +25,12 @@ fn each_subcommand_has_a_man_page() {
     let pages = folder.path().join("share/man1");
     let man = dynamo(&["man", "--dir", argument(&pages)]);
     assert!(man.status.success(), "{}", text(&man.stderr));
-    for (page, option) in
-        [("dynamo.1", "config"), ("dynamo-put.1", "replace"), ("dynamo-cluster-commit.1", "weight")]
-    {
+    for (page, option) in [
+        ("dynamo.1", "config"),
+        ("dynamo-put.1", "replace"),
+        ("dynamo-commit.1", "stdin"),
+        ("dynamo-cluster-commit.1", "weight"),
+    ] {
         let page = std::fs::read_to_string(pages.join(page)).unwrap();
         assert!(page.contains(option), "{page}");
     }

@@ -4,6 +4,7 @@
 
 mod backups;
 mod changes;
+mod commits;
 #[path = "../../../dynamo-client/tests/it/fake_node.rs"]
 #[expect(dead_code, reason = "the fake store answers every request")]
 mod fake_node;

@@ -63,4 +63,5 @@ mod single_node;
 mod slas;
 mod starting;
 mod threads;
+mod transactions;
 mod typed_values;
