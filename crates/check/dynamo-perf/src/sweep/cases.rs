@@ -8,7 +8,10 @@ use bytes::Bytes;
 use dynamo_messages::datatypes::{Command, Kind, Script};
 use dynamo_messages::feed::FeedRequest;
 use dynamo_messages::range::{KeyRange, Order, RangeRequest};
-use dynamo_messages::{ClusterChange, Mutation, Options, Request, Update};
+use dynamo_messages::{
+    ClusterChange, Commit, CommitOperation, Mutation, Options, Precondition, Request, Snapshot,
+    Update,
+};
 use dynamo_types::{BucketSettings, Expiry, Profile, Replication, RequestId};
 use dynamo_versioning::Content;
 
@@ -31,11 +34,19 @@ pub(super) enum Value {
     SortedSet,
     /// A bucket with many short keys.
     ManyKeys,
+    /// A group whose 32 keys fill a snapshot.
+    Group,
+    /// A group whose 32 keys all have the largest value. A leader must read them to refuse a snapshot.
+    LargeGroup,
 }
 
 impl Value {
     pub(super) fn is_small(self) -> bool {
         matches!(self, Self::SmallObject | Self::SmallString)
+    }
+
+    pub(super) fn is_group(self) -> bool {
+        matches!(self, Self::Group | Self::LargeGroup)
     }
 }
 
@@ -102,6 +113,7 @@ const SET: &[Value] = &[Value::Set];
 const HASH: &[Value] = &[Value::Hash];
 const SORTED_SET: &[Value] = &[Value::SortedSet];
 const LISTED: &[Value] = &[Value::Set, Value::ManyKeys];
+const GROUPS: &[Value] = &[Value::Group, Value::LargeGroup];
 const NONE: &[Value] = &[];
 
 /// The values, the names of the commands, and the words that they all take.
@@ -205,6 +217,9 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (&[Value::Object, Value::SmallObject], "get_objects", "POST /v1/get/BUCKET", "LATE_KEYS"),
     (NONE, "write_objects", "POST /v1/write/batches", "SMALL_PUTS"),
     (NONE, "write_objects", "POST /v1/write/batches", "LARGE_PUTS"),
+    (GROUPS, "get_objects", "POST /v1/get/BUCKET?snapshot=true", "GROUP_KEYS"),
+    (&[Value::Group], "commit_objects", "POST /v1/commit/BUCKET", "GROUP_PUTS"),
+    (&[Value::LargeGroup], "commit_objects", "POST /v1/commit/BUCKET", "GROUP_CHECKS"),
     (&[Value::ManyKeys], "list_changes", "GET /v1/changes/BUCKET?cursor=CURSOR&limit=1000", ""),
     (&[Value::ManyKeys], "list_changes", "GET /v1/changes/BUCKET?cursor=CURSOR&key=none&wait_ms=1", ""),
     (HASH, "delete_bucket", "DELETE /v1/buckets/BUCKET", ""),
@@ -248,6 +263,9 @@ const NATIVE: &[(&[Value], &str, Make)] = &[
     (TYPED, "Update", |to, id| update(to, id, vec![Command::expire(Expiry::Never), Command::Read])),
     (HASH, "Update", |to, id| update(to, id, vec![Command::Delete; 100])),
     (SET, "Update (script)", |to, id| update(to, id, vec![Command::Script(Box::new(Script::new(to.value.clone())))])),
+    (GROUPS, "Snapshot", |to, _| Request::Snapshot(Snapshot::new(to.group().collect()))),
+    (&[Value::Group], "Commit", |to, id| commit(to, id, Some(Content::Value { bytes: to.committed_value(), content_type: Bytes::new() }))),
+    (&[Value::LargeGroup], "Commit", |to, id| commit(to, id, None)),
     (ANY, "Explain", |to, _| Request::Explain { name: to.name.clone(), timeout_ms: None }),
     (OBJECT, "List", |to, _| Request::List { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
     (LISTED, "ListFrom", |to, _| Request::ListFrom { bucket: to.name.bucket.clone(), after: None, prefix: Bytes::new(), limit: 1000, options: Options::default() }),
@@ -277,6 +295,16 @@ const NATIVE: &[(&[Value], &str, Make)] = &[
 
 fn update(to: &Target, id: RequestId, commands: Vec<Command>) -> Request {
     Request::Update(Update::new(to.name.clone(), commands, id))
+}
+
+/// Writes the content to all keys of the group, or else checks them.
+fn commit(to: &Target, id: RequestId, content: Option<Content>) -> Request {
+    let operation = |name| {
+        let mut operation = CommitOperation::new(name, content.clone());
+        operation.condition = Some(Precondition::Present);
+        operation
+    };
+    Request::Commit(Commit::new(to.group().map(operation).collect(), id))
 }
 
 fn settings() -> BucketSettings {

@@ -269,7 +269,18 @@ fn http_request(line: &str, body: &str, target: &Target, is_last: bool) -> Vec<u
         let put = |key| format!(r#"{{"op":"put","key":"{count}/{key}","value":"{value}"}}"#);
         format!(r#"{{"operations":[{}]}}"#, Vec::from_iter((0..count).map(put)).join(",")).into()
     };
+    let group = || target.group().map(|name| name.key.to_string());
+    let commit = |fields: &str| {
+        let operation = |key| format!(r#"{{"key":"{key}","only_if":"present",{fields}}}"#);
+        format!(r#"{{"operations":[{}]}}"#, Vec::from_iter(group().map(operation)).join(",")).into()
+    };
     let body = match body {
+        "GROUP_KEYS" => serde_json::json!({ "keys": Vec::from_iter(group()) }).to_string().into(),
+        "GROUP_CHECKS" => commit(r#""op":"check""#),
+        "GROUP_PUTS" => {
+            let value = "AAAA".repeat(target.committed_value().len() / 3);
+            commit(&format!(r#""op":"put","value":"{value}""#))
+        }
         "SMALL_PUTS" => batch(1000, 3),
         // As many as fit the limit of the body.
         "LARGE_PUTS" => batch(11, target.value.len()),

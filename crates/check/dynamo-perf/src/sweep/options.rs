@@ -126,7 +126,7 @@ impl State {
     /// Whether the state can change what a case costs.
     pub(super) fn suits(self, case: &Case) -> bool {
         match case.value {
-            None | Some(Value::ManyKeys) => self == Self::Cached,
+            None | Some(Value::ManyKeys | Value::Group | Value::LargeGroup) => self == Self::Cached,
             Some(Value::SmallObject | Value::SmallString) => {
                 matches!(self, Self::Cached | Self::Linearizable)
             }

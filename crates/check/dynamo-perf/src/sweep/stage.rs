@@ -13,6 +13,7 @@ use dynamo_chaos::http::{Change, HttpClient, Query};
 use dynamo_checker::history::HostIndex;
 use dynamo_testbed::redis::{Cmd, Connection, Value as Reply, command};
 use dynamo_transport::{EndpointConfig, HelloConfig, Limits};
+use dynamo_types::limits::{COMMIT_BYTES_MAX, SNAPSHOT_BYTES_MAX, TRANSACTION_KEYS_MAX};
 use dynamo_types::{Bucket, Format, ObjectName};
 use serde_json::json;
 
@@ -73,6 +74,19 @@ impl Target {
     pub(super) fn new(name: ObjectName, value_bytes: usize, members: usize) -> Self {
         let members = (0..members).map(|number| member(number).into()).collect();
         Self { name, database: 0, value: vec![b'v'; value_bytes].into(), members, cursor: None }
+    }
+
+    /// The objects of a group: one for each member, below the target's key.
+    pub(super) fn group(&self) -> impl Iterator<Item = ObjectName> {
+        let ObjectName { bucket, key } = &self.name;
+        let name =
+            move |it: &Bytes| object(bucket.as_str(), format!("{key}/{}", it.escape_ascii()));
+        self.members.iter().map(name)
+    }
+
+    /// If the target's value in each key fills a snapshot, then this part of it fills a commit.
+    pub(super) fn committed_value(&self) -> Bytes {
+        self.value.slice(..self.value.len() / (SNAPSHOT_BYTES_MAX / COMMIT_BYTES_MAX))
     }
 }
 
@@ -138,6 +152,7 @@ impl Stage {
                 ":objects"
             }
             Some(Value::Object | Value::SmallObject) => "objects",
+            Some(Value::Group | Value::LargeGroup) => ":+groups",
             Some(_) => typed.as_str(),
         };
         let key = match value {
@@ -145,6 +160,9 @@ impl Stage {
             Some(value) => format!("{value:?}{}", self.generation),
             None => "none".to_owned(),
         };
+        if let Some(group) = value.filter(|it| it.is_group()) {
+            return Ok(Target::new(object(bucket, key), self.size_of(group), TRANSACTION_KEYS_MAX));
+        }
         let named = self.size_of(value.unwrap_or(Value::Set)).min(NAMED_MAX / self.shrink);
         let value_bytes = self.size_of(value.filter(|it| it.is_small()).unwrap_or(Value::Object));
         Ok(Target { database, ..Target::new(object(bucket, key), value_bytes, named) })
@@ -156,7 +174,8 @@ impl Stage {
             if self.state == State::Linearizable { VALUE_BYTES_MAX } else { COLLECTION_BYTES_MAX };
         let room = limit / self.shrink - 100;
         match value {
-            Value::Object | Value::String => VALUE_BYTES_MAX / self.shrink,
+            Value::Object | Value::String | Value::LargeGroup => VALUE_BYTES_MAX / self.shrink,
+            Value::Group => SNAPSHOT_BYTES_MAX / TRANSACTION_KEYS_MAX / self.shrink,
             Value::SmallObject | Value::SmallString => SMALL_BYTES / self.shrink,
             Value::ManyKeys => LISTED_KEYS / self.shrink,
             Value::Set => room / (3 + 16),
@@ -173,6 +192,11 @@ impl Stage {
             (None, _) | (_, State::Versions) => {}
             (Some(Value::Object), State::Linearizable) | (Some(Value::SmallObject), _) => {
                 self.fill_object(&target, 1).await?;
+            }
+            (Some(Value::Group | Value::LargeGroup), _) => {
+                for name in target.group() {
+                    self.write(&name, Some(target.value.clone())).await?;
+                }
             }
             (Some(Value::ManyKeys), _) => self.fill_database(&target).await?,
             (Some(Value::Object), _) => self.fill_object(&target, SIBLINGS).await?,
