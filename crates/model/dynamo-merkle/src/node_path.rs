@@ -21,10 +21,19 @@ impl NodePath {
     /// million records in one partition. Such a tree takes 1.1 MiB.
     pub const DEPTH_MAX: u8 = 4;
 
+    /// The greatest depth of a [part](Self::parts), at which an index still fits 32 bits.
+    pub const PART_DEPTH_MAX: u8 = 7;
+
     /// The node at that depth with that number; none if there is no such node.
     #[must_use]
     pub fn new(depth: u8, index: u32) -> Option<Self> {
-        (depth <= Self::DEPTH_MAX && index < 1 << (4 * depth)).then_some(Self { depth, index })
+        Self::part(depth, index).filter(|_| depth <= Self::DEPTH_MAX)
+    }
+
+    /// Like [`new`](Self::new), but down to [`PART_DEPTH_MAX`](Self::PART_DEPTH_MAX).
+    #[must_use]
+    pub fn part(depth: u8, index: u32) -> Option<Self> {
+        (depth <= Self::PART_DEPTH_MAX && index < 1 << (4 * depth)).then_some(Self { depth, index })
     }
 
     /// Steps below the root.
@@ -41,8 +50,14 @@ impl NodePath {
 
     /// The sixteen children, in order; none at the greatest depth.
     pub fn children(self) -> impl Iterator<Item = Self> {
+        self.parts().filter(|child| child.depth <= Self::DEPTH_MAX)
+    }
+
+    /// Like [`children`](Self::children), but down to [`PART_DEPTH_MAX`](Self::PART_DEPTH_MAX). No tree
+    /// stores sums below its leaves, but a scan can read a crowded leaf part by part.
+    pub fn parts(self) -> impl DoubleEndedIterator<Item = Self> {
         let depth = self.depth + 1;
-        let count = if self.depth < Self::DEPTH_MAX { 16 } else { 0 };
+        let count = if self.depth < Self::PART_DEPTH_MAX { 16 } else { 0 };
         (0..count).map(move |i| Self { depth, index: self.index * 16 + i })
     }
 

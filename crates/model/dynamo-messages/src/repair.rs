@@ -26,6 +26,8 @@
 //! From format 6, the [catch-up phase](CatchUpStep) comes between `Sums` and `Symbols`, and takes over the
 //! pause. It usually leaves no leaf to compare by symbols.
 //!
+//! From format 7, a `leaf` may also be a [part](NodePath::parts) of a leaf that is too large to compare as a whole.
+//!
 //! `dynamo-repair` decides who sends which message when. [`Question::cost`], [`Answer::cost`] and
 //! [`StateMessage::cost`] tell how many bytes a message takes on the wire.
 
@@ -34,10 +36,17 @@ mod roots;
 mod session;
 mod state;
 
+use dynamo_merkle::NodePath;
+use dynamo_types::Format;
+
 pub use catch_up::{CATCH_UP_FROM, CatchUpStep};
 pub use roots::{ClockDigest, PartitionRoot, RootsAnswer, RootsQuestion};
 pub use session::{Answer, LeafTotals, Opening, Question, Refusal, ShortId, Unable};
 pub use state::{StateMessage, StateRecord};
+
+/// The format from which a responder accepts questions about parts of leaves. Only the two ends of a link
+/// must know it.
+pub const LEAF_PARTS_FROM: Format = Format(7);
 
 /// Names a session. The initiator draws it at random, and it is also the salt of the session's
 /// items.
@@ -74,6 +83,35 @@ pub enum RepairMessage {
         /// The message itself.
         state: StateMessage,
     },
+}
+
+impl RepairMessage {
+    /// Whether the message is about a part below every tree, which a release before [`LEAF_PARTS_FROM`]
+    /// cannot decode.
+    #[must_use]
+    pub fn has_deep_part(&self) -> bool {
+        match self {
+            Self::Question {
+                question:
+                    Question::Symbols { leaf, .. }
+                    | Question::List { leaf }
+                    | Question::Solved { leaf, .. }
+                    | Question::Agrees { leaf }
+                    | Question::Leave { leaf }
+                    | Question::Settle { leaf, .. },
+                ..
+            }
+            | Self::Answer {
+                answer:
+                    Answer::Symbols { leaf, .. }
+                    | Answer::List { leaf, .. }
+                    | Answer::Settled { leaf, .. }
+                    | Answer::Unable { leaf, .. },
+                ..
+            } => leaf.depth() > NodePath::DEPTH_MAX,
+            _ => false,
+        }
+    }
 }
 
 /// How many bytes a message takes on the wire, without the fixed overhead of its frame.

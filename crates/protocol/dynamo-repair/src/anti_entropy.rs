@@ -22,6 +22,16 @@
 //! [`AntiEntropy`] is the whole of this as one state machine. Inside it, [`Initiator`] and
 //! [`Responder`] find what differs. The exchange of records is the same for both roles.
 //!
+//! # Large leaves
+//!
+//! The keys of a group crowd into one leaf, or a few. If a leaf has too many records or differences, the
+//! initiator compares its sixteen parts instead, and splits those again if necessary.
+//!
+//! Step 3 cannot verify such a leaf while one of its keys always has conflicting writes in flight.
+//! After an expensive scan, sessions therefore *rest*: they still catch up, but leave
+//! out the leaves that keep changing, and so do not join clocks. There is no rest while a write may have been
+//! missed, or while a refill or a transfer waits.
+//!
 //! # Why clocks may be joined
 //!
 //! A replica's clock makes a promise about every dot in it: the dot names a sibling stored here, or
@@ -34,7 +44,8 @@
 //!
 //! - The key lies under a tree node with equal sums, or its item is in both sets. Both sides then
 //!   hold the same versions, and equal versions mean equal history. The two sums may be of different
-//!   moments, as long as neither is older than its side's opening.
+//!   moments, as long as neither is older than its side's opening. Step 3 may also choose a different
+//!   moment for each key.
 //! - Its item is only in the other side's set. When the leaf is settled, either that very item has
 //!   arrived here, or the other side sends its record. A record that has *changed* since the leaf
 //!   was compared is sent too: each side remembers the names of its own differing items, 8 bytes
@@ -69,6 +80,7 @@
 //! | sessions | [`sessions_max`](AntiEntropyConfig::sessions_max) as the initiator, twice as many as the responder: for each a tree (mostly 4 KiB, at most 1.1 MiB) and two clocks |
 //! | items found and not settled | 131,072 a session, 8 bytes each at the initiator and 12 at the responder |
 //! | leaves under way | 130 KiB each (at most 1 MiB): [`leaves_max`](AntiEntropyConfig::leaves_max) as the initiator, divided among sessions that begin at the same time; 256 as the responder |
+//! | parts of leaves that wait | sixteen for each leaf and for each level of a split in progress, 8 bytes each |
 //! | names of settled records | 4,096 a session, or those of one leaf |
 //! | versions that a member lists for a former member | 1 KiB a settled record, mostly 100 bytes |
 //! | keys sent in the catch-up phase | 8 bytes for each recent write of the partition that the peer lacks |
@@ -82,12 +94,14 @@ mod event;
 mod exchange;
 mod finding;
 mod initiator;
+mod large_leaves;
 mod leaf_solver;
 mod machine;
 mod peers;
 mod push;
 mod responder;
 mod session;
+mod sum_history;
 
 pub use config::AntiEntropyConfig;
 pub use counters::AntiEntropyCounters;
@@ -96,7 +110,8 @@ pub use event::{
     ReadId, RecentKeys, StateToken,
 };
 pub use finding::{
-    Differing, Effect, Event, FindingConfig, HeldBy, NameKey, Outcome, Sides, Snapshot, Traffic,
+    Differing, Effect, Event, FindingConfig, HeldBy, LEAF_ITEMS_MAX, NameKey, Outcome, Sides,
+    Snapshot, Traffic,
 };
 pub use initiator::Initiator;
 pub use machine::AntiEntropy;

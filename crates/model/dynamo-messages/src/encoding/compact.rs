@@ -217,10 +217,10 @@ impl<'a> Reader<'a> {
 
     pub(super) fn node(&mut self) -> Read<NodePath> {
         let number = self.number_u32()?;
-        let depths = (0..=NodePath::DEPTH_MAX).rev();
+        let depths = (0..=NodePath::PART_DEPTH_MAX).rev();
         let mut fitting = depths.filter(|depth| first_of(*depth) <= number);
         let depth = fitting.next().unwrap_or_default();
-        NodePath::new(depth, number - first_of(depth))
+        NodePath::part(depth, number - first_of(depth))
             .ok_or_else(|| self.refuse(FieldError::Number(number.into())))
     }
 
@@ -313,10 +313,10 @@ mod tests {
     #[test]
     fn every_node_has_a_number_of_its_own_and_reads_back() {
         let mut expected = 0u64;
-        for depth in 0..=NodePath::DEPTH_MAX {
-            for index in [0, 1, 15, 200, 4095, 65_535].into_iter().filter(|i| i >> (4 * depth) == 0)
-            {
-                let node = NodePath::new(depth, index).unwrap();
+        for depth in 0..=NodePath::PART_DEPTH_MAX {
+            let indexes = [0, 1, 15, 200, 4095, 65_535, (1 << 28) - 1];
+            for index in indexes.into_iter().filter(|i| i >> (4 * depth) == 0) {
+                let node = NodePath::part(depth, index).unwrap();
                 let mut bytes = Vec::new();
                 bytes.node(node);
                 let frame = Bytes::from(bytes);

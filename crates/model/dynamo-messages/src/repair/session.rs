@@ -201,7 +201,7 @@ pub enum Unable {
     NoLeaf,
     /// The records of the leaf cannot be read.
     Unreadable,
-    /// The leaf holds too many records. The tree should have more leaves.
+    /// The leaf holds too many records. From format 7, the initiator then compares its parts.
     TooLarge,
     /// Two items of the leaf are equal under this session's salt.
     Duplicates,

@@ -10,11 +10,11 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use dynamo_merkle::NodePath;
-use dynamo_messages::repair::CATCH_UP_FROM;
+use dynamo_messages::repair::{CATCH_UP_FROM, LEAF_PARTS_FROM};
 use dynamo_messages::{PeerMessage, RepairMessage, WriteOutcome};
 use dynamo_repair::anti_entropy::{
     AntiEntropy as Algorithm, AntiEntropyConfig, AntiEntropyCounters, AntiEntropyEffect,
-    AntiEntropyEvent, CatchUpEffect, LeafItem, ReadId, StateToken,
+    AntiEntropyEvent, CatchUpEffect, LEAF_ITEMS_MAX, LeafItem, ReadId, StateToken,
 };
 use dynamo_repair::budget::Work;
 use dynamo_repair::kept_leaves::{KeptLeaves, LeafRecords, Revision};
@@ -37,6 +37,9 @@ use pages::PageRead;
 const SCAN_ROWS_MAX: u32 = 4096;
 /// Bytes that one scan of a leaf may read.
 const SCAN_BYTES_MAX: u32 = 8 << 20;
+/// Scans in progress that may return a full page. The budget charges a scan only afterwards, so this bounds
+/// the overdraft, the memory of the pages, and how long their hashing delays requests.
+const LARGE_SCANS_MAX: usize = 4;
 /// How often sessions that wait for the budget give a sign of life. Their peers wait for ten seconds.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -78,7 +81,11 @@ enum Scan {
 #[derive(Debug)]
 struct LeafScan {
     read: ReadId,
-    to: Option<Bytes>,
+    work: Work,
+    /// The rows that are not read yet.
+    range: (Bytes, Option<Bytes>),
+    /// Whether the partition has enough rows to fill a scan. Any leaf may hold all of them.
+    is_large: bool,
     items: Vec<LeafItem>,
     /// Only for a transfer, and while the leaf fits one scan.
     records: Option<LeafRecords>,
@@ -145,6 +152,12 @@ impl AntiEntropyState {
         [self.machine.poll_timeout(), self.wake_at, self.keep_alive_at].into_iter().flatten().min()
     }
 
+    fn is_disk_busy(&self) -> bool {
+        let large =
+            self.scans.values().filter(|scan| matches!(scan, Scan::Leaf(it) if it.is_large));
+        large.count() >= LARGE_SCANS_MAX
+    }
+
     pub(crate) fn check_invariants(&self) {
         self.delayed.check_invariants();
     }
@@ -184,6 +197,7 @@ impl AntiEntropy<'_> {
 
     pub(crate) fn peer_connected(&mut self, node: NodeId) {
         self.state.machine.allow_catch_up(node, self.membership.may_ask(node, CATCH_UP_FROM));
+        self.state.machine.allow_splits(node, self.membership.may_ask(node, LEAF_PARTS_FROM));
         let shared = self.base.replica.copies.shared_with(node);
         self.repair_event(AntiEntropyEvent::PeerConnected { node, shared });
     }
@@ -217,18 +231,24 @@ impl AntiEntropy<'_> {
             self.state.share = share;
             self.tell_repairs(AntiEntropyEvent::Budget(share));
         }
+        // Sessions that wait behind scans are kept alive only while scans end, so that a hung disk times out.
+        let due =
+            (!self.state.is_disk_busy()).then(|| self.base.now.monotonic + KEEP_ALIVE_INTERVAL);
         self.drive_repairs();
         let state = &mut *self.state;
-        state.wake_at = state.delayed.kinds().map(|work| self.base.next_repair_room(work)).min();
-        let due = state.keep_alive_at.unwrap_or(self.base.now.monotonic + KEEP_ALIVE_INTERVAL);
-        state.keep_alive_at = state.wake_at.and(Some(due));
+        let room_at = state.delayed.kinds().map(|work| self.base.next_repair_room(work)).min();
+        state.wake_at = room_at.filter(|_| !state.is_disk_busy());
+        state.keep_alive_at = room_at.and(state.keep_alive_at.or(due));
     }
 
     /// Carries out the effects of anti-entropy. Reads and stores wait until the budget has room.
     fn drive_repairs(&mut self) {
         self.take_effects();
-        while let Some((work, task)) = self.next_task() {
+        while !self.state.is_disk_busy()
+            && let Some((work, task)) = self.next_task()
+        {
             match task {
+                Task::Leaf(leaf) => self.scan_leaf(leaf),
                 Task::Page(page) => self.read_page(&page),
                 Task::Effect(effect) if let Some(event) = self.kept_result(work, &effect) => {
                     self.tell_repairs(event);
@@ -261,6 +281,10 @@ impl AntiEntropy<'_> {
         }
         while let Some(effect) = self.state.machine.poll_effect() {
             match effect {
+                // A link to an older release has replaced the session's link. The session times out.
+                AntiEntropyEffect::Send { to, message }
+                    if message.has_deep_part() && !self.membership.may_ask(to, LEAF_PARTS_FROM) => {
+                }
                 AntiEntropyEffect::Send { to, message } => {
                     let lane = match message {
                         RepairMessage::Roots(_) | RepairMessage::RootsAnswer(_) => Lane::Background,
@@ -348,11 +372,7 @@ impl AntiEntropy<'_> {
     fn read_or_store(&mut self, work: Work, effect: AntiEntropyEffect) {
         match effect {
             AntiEntropyEffect::ReadLeaf { read, partition, leaf } => {
-                // Records are spread evenly, so the size of the partition gives that of the leaf.
-                let (records, bytes) = self.base.replica.copies.counted(partition);
-                let shift = 4 * leaf.depth();
                 self.base.spend(work, 1);
-                self.base.spend_on_scan(work, records >> shift, bytes >> shift);
                 self.read_leaf(read, partition, leaf, work);
             }
             AntiEntropyEffect::ReadRecord { read, name, .. } => {
@@ -395,14 +415,16 @@ impl AntiEntropy<'_> {
     }
 
     fn read_leaf(&mut self, read: ReadId, partition: PartitionId, leaf: NodePath, work: Work) {
-        let (from, to) = range_of(&leaf.positions(self.registers.count(), partition));
+        let range = range_of(&leaf.positions(self.registers.count(), partition));
+        let (rows, bytes) = self.base.replica.copies.counted(partition);
+        let is_large = rows > SCAN_ROWS_MAX.into() || bytes > SCAN_BYTES_MAX.into();
         let records =
             (work == Work::Transfer).then(|| LeafRecords::new(self.revision_of(partition), leaf));
-        self.scan_leaf(from, LeafScan { read, to, items: Vec::new(), records });
+        self.scan_leaf(LeafScan { read, work, range, is_large, items: Vec::new(), records });
     }
 
-    fn scan_leaf(&mut self, from: Bytes, leaf: LeafScan) {
-        let range = (from, leaf.to.clone());
+    fn scan_leaf(&mut self, leaf: LeafScan) {
+        let range = leaf.range.clone();
         let scan =
             self.base.start_scan(ScanOwner::AntiEntropy, range, SCAN_ROWS_MAX, SCAN_BYTES_MAX);
         self.state.scans.insert(scan, Scan::Leaf(leaf));
@@ -433,6 +455,9 @@ impl AntiEntropy<'_> {
 
     fn leaf_scanned(&mut self, mut leaf: LeafScan, Page { rows, end, failed, .. }: Page<'_>) {
         let read = leaf.read;
+        let size_of = |row: &ScannedRow| row.key.len() + row.value.as_ref().map_or(0, Bytes::len);
+        let bytes: usize = rows.iter().map(size_of).sum();
+        self.base.spend_on_scan(leaf.work, rows.len() as u64, bytes as u64);
         if failed || (rows.is_empty() && !end) {
             self.base.counters.loads_failed += 1;
             return self.repair_event(AntiEntropyEvent::LeafUnreadable { read });
@@ -443,20 +468,24 @@ impl AntiEntropy<'_> {
             let Some((position, name, record)) = self.decode_row(row) else { continue };
             if let Some(digest) = self.base.replica.copies.digest_of(&row.key, &record) {
                 if let Some(records) = &mut records {
-                    let bytes = row.key.len() + row.value.as_ref().map_or(0, Bytes::len);
-                    records.add(name.clone(), record, bytes);
+                    records.add(name.clone(), record, size_of(row));
                 }
                 leaf.items.push(LeafItem { position, name, digest });
             }
         }
-        if end {
+        if end || leaf.items.len() > LEAF_ITEMS_MAX {
             let items = leaf.items;
             if let Some(records) = records {
                 self.state.kept.keep(self.base.now.monotonic, records, &items);
             }
             self.repair_event(AntiEntropyEvent::LeafRead { read, items });
         } else if let Some(last) = rows.last() {
-            self.scan_leaf(rows::behind(&last.key), leaf);
+            leaf.range.0 = rows::behind(&last.key);
+            self.state.delayed.resume(leaf);
+            // All pages together may take longer than a session may be silent.
+            let (now, copies) = (self.base.now.monotonic, &self.base.replica.copies);
+            self.state.machine.keep_alive(now, [].into_iter(), [read].into_iter(), copies);
+            self.continue_repairs();
         }
     }
 

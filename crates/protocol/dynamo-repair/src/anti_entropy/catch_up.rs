@@ -3,7 +3,7 @@
 //! 1. Each side asks for the dots that it lacks, and gets their records. An incomplete initiator has no
 //!    clock, so it asks for whole leaves instead.
 //! 2. The initiator compares the leaves again. A leaf is verified if both sides have had the same sum at
-//!    any time since their openings.
+//!    any time since their openings, or if only the order of its writes has prevented that.
 //!
 //! Only the second step counts towards joining the clocks. If the first step leaves out a record, its leaf
 //! still differs and is scanned.
@@ -22,6 +22,7 @@ use dynamo_versioning::{DotClock, Record};
 use super::event::{PartitionState, Partitions};
 use super::exchange::Exchange;
 use super::push::{Page, Push};
+use super::sum_history::{histories, meet};
 
 /// Comparisons that may end with differing leaves before those leaves are scanned. The later ones give
 /// both sides time to collect the same garbage.
@@ -132,8 +133,19 @@ impl CatchUp {
             }
             (CatchUpStep::Sums { sums }, Stage::Comparing(earlier)) => {
                 let mut ours = core::mem::take(earlier);
-                ours.extend(self.sums_of(context, &self.leaves));
-                self.compare(context.now, &ours, &sums);
+                let latest: Vec<_> = self.sums_of(context, &self.leaves).collect();
+                ours.extend(&latest);
+                for (leaf, _) in sums.iter().filter(|sum| ours.contains(sum)) {
+                    self.leaves.remove(leaf);
+                }
+                let (ours, theirs) = (histories(latest), histories(sums));
+                self.leaves.retain(|leaf| {
+                    !ours
+                        .get(leaf)
+                        .zip(theirs.get(leaf))
+                        .is_some_and(|(ours, theirs)| meet(ours, theirs))
+                });
+                self.end_round(context.now);
             }
             _ => {}
         }
@@ -221,7 +233,8 @@ impl CatchUp {
         });
     }
 
-    /// The sums that these leaves have had here since the opening, as far as they are known.
+    /// The sums that these leaves have had here since the opening, as far as they are known: the present
+    /// ones, and then the earlier ones, oldest first.
     fn sums_of<'a>(
         &self,
         context: &'a Context<'_>,
@@ -237,15 +250,7 @@ impl CatchUp {
         current.chain(earlier.filter(|(leaf, _)| leaves.contains(leaf)))
     }
 
-    fn compare(
-        &mut self,
-        now: Instant,
-        ours: &BTreeSet<(NodePath, Sum)>,
-        theirs: &[(NodePath, Sum)],
-    ) {
-        for (leaf, _) in theirs.iter().filter(|sum| ours.contains(sum)) {
-            self.leaves.remove(leaf);
-        }
+    fn end_round(&mut self, now: Instant) {
         self.rounds += 1;
         if self.leaves.is_empty() || self.rounds == ROUNDS_MAX {
             let leaves = core::mem::take(&mut self.leaves).into_iter().collect();

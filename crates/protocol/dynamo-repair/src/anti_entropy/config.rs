@@ -4,6 +4,8 @@ use core::time::Duration;
 
 use dynamo_types::NodeId;
 
+use super::finding::{FindingConfig, LEAF_ITEMS_MAX};
+
 /// Settings of a node's anti-entropy: the same on all nodes of a cluster, except for `node`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AntiEntropyConfig {
@@ -30,6 +32,12 @@ pub struct AntiEntropyConfig {
     /// Leaves that the initiator reads or compares at once. Several sessions share this number.
     /// Each leaf takes some 130 KiB on either side; more leaves hide more round trips.
     pub leaves_max: usize,
+    /// See [`FindingConfig::leaf_items_max`].
+    pub leaf_items_max: usize,
+    /// The rows that sessions with one peer may read per interval, on average, in a partition's large
+    /// leaves while those keep changing. A scan reads each differing part twice, so the default scans
+    /// 1,000 keys a second, like the scrub.
+    pub hot_rows_per_interval: u64,
 }
 
 impl AntiEntropyConfig {
@@ -44,6 +52,13 @@ impl AntiEntropyConfig {
             retry: Duration::from_secs(1),
             sessions_max: 32,
             leaves_max: 32,
+            leaf_items_max: LEAF_ITEMS_MAX,
+            hot_rows_per_interval: 20_000,
         }
+    }
+
+    pub(super) fn finding(&self) -> FindingConfig {
+        let Self { pause, leaves_max: leaves_at_once, leaf_items_max, .. } = *self;
+        FindingConfig { pause, leaves_at_once, leaf_items_max, may_split: false }
     }
 }

@@ -27,6 +27,11 @@ dynamo_types::counters! {
     leaves_agreed,
     /// Leaves that could not be compared.
     leaves_unresolved,
+    /// Leaves, or parts of leaves, that this node split because they had too many records or differences.
+    leaves_split,
+    /// Leaves whose scan this node postponed, because they keep changing and the last scan was expensive.
+    /// Their sessions count as failed.
+    leaves_postponed,
     /// Records sent.
     records_sent,
     /// Bytes of the messages that carry records, or list what a member already has: the traffic of

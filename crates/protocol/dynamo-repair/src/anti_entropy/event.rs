@@ -175,7 +175,8 @@ pub enum AntiEntropyEvent {
     LeafRead {
         /// The id from the effect.
         read: ReadId,
-        /// All records of the leaf, as they are now.
+        /// All records of the leaf, as they are now. The read may stop once it has found more than
+        /// [`leaf_items_max`](super::AntiEntropyConfig::leaf_items_max).
         items: Vec<LeafItem>,
     },
     /// [`AntiEntropyEffect::ReadLeaf`] failed: the leaf cannot be read, or only in part.
@@ -254,7 +255,7 @@ pub enum AntiEntropyEffect {
         read: ReadId,
         /// The partition whose tree is being compared.
         partition: PartitionId,
-        /// The range: one leaf, or a whole subtree if the session compares a folded tree.
+        /// The range: one leaf, a part of a large leaf, or a whole subtree if the session compares a folded tree.
         leaf: NodePath,
     },
     /// Read a record.

@@ -14,9 +14,9 @@ use dynamo_versioning::DotClock;
 
 use super::event::LeafItem;
 
-/// The most records in a leaf that is compared: eight times the planned size. Each takes 32 bytes,
-/// including the state of the session. A tree with larger leaves should have grown.
-pub(super) const LEAF_ITEMS_MAX: usize = 8 * 4096;
+/// The most records in a leaf that is compared as a whole: eight times the planned size. Each takes 32
+/// bytes, including the state of the session.
+pub const LEAF_ITEMS_MAX: usize = 8 * 4096;
 
 /// Settings for finding the differences of one session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,11 +26,20 @@ pub struct FindingConfig {
     /// Leaves that the initiator reads or compares at once. A responder allows twice its own
     /// number.
     pub leaves_at_once: usize,
+    /// A leaf with more records is not compared as a whole. At most [`LEAF_ITEMS_MAX`].
+    pub leaf_items_max: usize,
+    /// Whether the initiator may compare a large leaf in parts, which the responder's release must know.
+    pub may_split: bool,
 }
 
 impl Default for FindingConfig {
     fn default() -> Self {
-        Self { pause: Duration::from_secs(2), leaves_at_once: 32 }
+        Self {
+            pause: Duration::from_secs(2),
+            leaves_at_once: 32,
+            leaf_items_max: LEAF_ITEMS_MAX,
+            may_split: false,
+        }
     }
 }
 
@@ -84,7 +93,7 @@ pub enum Event<M> {
     Leaf {
         /// The leaf.
         leaf: NodePath,
-        /// All its records.
+        /// All its records, or any more than [`FindingConfig::leaf_items_max`] of them.
         items: Vec<LeafItem>,
     },
     /// [`Effect::NeedLeaf`] failed: the leaf cannot be read.
@@ -169,6 +178,10 @@ pub struct Outcome {
     pub lists: u32,
     /// Leaves that could not be compared.
     pub unresolved: u32,
+    /// Leaves and parts that were split.
+    pub splits: u32,
+    /// Leaves that were left to a later session, because they keep changing.
+    pub postponed: u32,
     /// Items found in one side's set only. A record that differs on both sides counts twice.
     pub found: u64,
     /// How many of these no longer differed after the pause.
@@ -226,9 +239,6 @@ pub(super) struct ScannedLeaf {
 
 impl ScannedLeaf {
     pub(super) fn of(salt: Salt, items: &[LeafItem]) -> Result<Self, Unable> {
-        if items.len() > LEAF_ITEMS_MAX {
-            return Err(Unable::TooLarge);
-        }
         let mut both: Vec<(ItemId, NameKey)> = items
             .iter()
             .map(|item| (ItemId::of(salt, item.digest), NameKey::at(item.position)))

@@ -5,14 +5,15 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_merkle::iblt::{Difference, ItemId, Salt};
-use dynamo_merkle::{Descent, NodePath, Sum};
-use dynamo_messages::repair::{Answer, Opening, Question, SessionId, ShortId};
+use dynamo_merkle::{Descent, NodePath, Sum, SumTree};
+use dynamo_messages::repair::{Answer, Opening, Question, SessionId, ShortId, Unable};
 use dynamo_types::{Instant, ObjectName};
 
 use super::event::LeafItem;
 use super::finding::{
     Effect, Event, FindingConfig, NameKey, Outcome, ScannedLeaf, Snapshot, differing,
 };
+use super::large_leaves::EqualParts;
 use super::leaf_solver::{LeafSolver, Step};
 
 /// Tree nodes in one question for sums: the answer takes some 8 KiB.
@@ -20,7 +21,7 @@ const SUMS_AT_ONCE: usize = 64;
 /// Items that one question settles: with names of 1 KiB it takes a megabyte.
 const SETTLE_AT_ONCE: usize = 1024;
 /// Records whose names either side keeps between settling and exchanging them. A leaf with more is
-/// settled when no other leaf is.
+/// split if possible, and otherwise settled when no other leaf is.
 const SETTLED_MAX: usize = 4096;
 /// If more items than this wait for the end of the pause, at 8 bytes each, no further leaf is
 /// begun.
@@ -29,6 +30,9 @@ const FOUND_MAX: usize = 1 << 16;
 /// responder. A leaf that would exceed this is compared again later. One leaf always fits beside
 /// [`FOUND_MAX`] items.
 const FOUND_CEILING: usize = 1 << 17;
+/// Splits in one session: enough for a hundred million records. Without a bound, a faulty responder could
+/// keep a session splitting for days.
+const SPLITS_MAX: u32 = 1 << 15;
 
 /// The state machine of the initiator:
 ///
@@ -51,8 +55,9 @@ pub struct Initiator {
     deferral: Deferral,
     /// How many of the leaves that `descent` found were begun.
     begun: usize,
-    /// Leaves to compare again, because too many differences waited at once.
+    /// Parts of split leaves, then leaves that were deferred or had too many differences to wait.
     again: VecDeque<NodePath>,
+    equal_parts: EqualParts,
     /// Leaves that are being read, compared or settled; at most `leaves_at_once`.
     leaves: BTreeMap<NodePath, Leaf>,
     /// Solved leaves in the order in which their pauses end.
@@ -138,6 +143,7 @@ impl Initiator {
             deferral: Deferral::None,
             begun: 0,
             again: VecDeque::new(),
+            equal_parts: EqualParts::default(),
             leaves: BTreeMap::new(),
             pausing: VecDeque::new(),
             pausing_items: 0,
@@ -161,6 +167,10 @@ impl Initiator {
             Event::Received(answer) => {
                 self.outcome.traffic.count(answer.cost());
                 self.handle_answer(now, answer);
+            }
+            // Such a read may have stopped early, so it cannot settle a leaf that has grown either.
+            Event::Leaf { leaf, items } if items.len() > self.config.leaf_items_max => {
+                self.split_or_give_up(leaf);
             }
             Event::Leaf { leaf, items } => self.handle_leaf(now, leaf, &items),
             Event::LeafUnreadable { leaf } => self.give_up(leaf),
@@ -186,6 +196,13 @@ impl Initiator {
         (self.deferral, self.pause) = (Deferral::None, Duration::ZERO);
         self.again.extend(leaves);
         self.advance(now);
+    }
+
+    /// Removes the leaves whose sums have changed since the opening, and leaves them to a later session.
+    pub(super) fn postpone_changing(&mut self, leaves: &mut Vec<NodePath>, present: &SumTree) {
+        let changing =
+            leaves.extract_if(.., |leaf| present.sum(*leaf) != self.mine.tree.sum(*leaf));
+        self.outcome.postponed += u32::try_from(changing.count()).expect("at most 65,536 leaves");
     }
 
     /// How many leaves differed at the opening.
@@ -290,6 +307,7 @@ impl Initiator {
             Answer::Settled { leaf, from, named, arrived } => {
                 self.handle_settled(leaf, from, &named, &arrived);
             }
+            Answer::Unable { leaf, why: Unable::TooLarge } => self.split_or_give_up(leaf),
             Answer::Unable { leaf, .. } => self.give_up(leaf),
         }
     }
@@ -303,8 +321,7 @@ impl Initiator {
                     self.leaves.insert(leaf, Leaf::Solving { solver, names, scanned });
                     self.take_step(now, leaf, first);
                 }
-                // A leaf that is too large stays so, and one with two equal items under this salt
-                // will probably have none next time. Either way the owner sees the count.
+                // A leaf with two equal items under this salt will probably have none next time.
                 Err(_) => self.outcome.unresolved += 1,
             },
             Some(Leaf::ReadingAgain(found)) => self.settle(leaf, &found, items),
@@ -328,6 +345,11 @@ impl Initiator {
         let Some(Leaf::Solving { solver, names, scanned }) = self.leaves.remove(&leaf) else {
             return;
         };
+        // The responder reads the leaf again for each question that settles it, so the cost of many
+        // differences would grow with the square of their number.
+        if difference.len() > SETTLED_MAX && self.split(leaf) {
+            return self.ask(Question::Leave { leaf });
+        }
         if !difference.is_empty()
             && !self.pausing.is_empty()
             && self.pausing_items + difference.len() > FOUND_CEILING
@@ -341,7 +363,11 @@ impl Initiator {
         self.taken.1 += 1;
         if difference.is_empty() {
             self.ask(Question::Agrees { leaf });
-            self.effects.push_back(Effect::LeafAgrees { leaf, scanned });
+            let depth =
+                self.descent.as_ref().and_then(|it| it.leaves().first()).unwrap_or(&leaf).depth();
+            if let Some((leaf, scanned)) = self.equal_parts.add(depth, leaf, scanned) {
+                self.effects.push_back(Effect::LeafAgrees { leaf, scanned });
+            }
             return;
         }
         let wanted = difference.theirs.iter().copied().map(ShortId::from).collect();
@@ -426,6 +452,30 @@ impl Initiator {
     }
 
     fn give_up(&mut self, leaf: NodePath) {
+        self.outcome.unresolved += u32::from(self.leave(leaf));
+    }
+
+    fn split_or_give_up(&mut self, leaf: NodePath) {
+        if self.leave(leaf) && !self.split(leaf) {
+            self.outcome.unresolved += 1;
+        }
+    }
+
+    /// Queues the parts of a leaf, and returns whether that was possible. They go to the front, which
+    /// keeps the queue short.
+    fn split(&mut self, leaf: NodePath) -> bool {
+        let may_split = self.config.may_split
+            && leaf.depth() < NodePath::PART_DEPTH_MAX
+            && self.outcome.splits < SPLITS_MAX;
+        if may_split {
+            self.outcome.splits += 1;
+            leaf.parts().rev().for_each(|part| self.again.push_front(part));
+        }
+        may_split
+    }
+
+    /// Makes both sides forget a leaf. Returns false if it was not in progress.
+    fn leave(&mut self, leaf: NodePath) -> bool {
         match self.leaves.remove(&leaf) {
             Some(Leaf::ReadingAgain(found)) => self.settling_items -= found.len(),
             Some(Leaf::Settling { items, .. }) => self.settling_items -= items,
@@ -433,13 +483,13 @@ impl Initiator {
             None => {
                 let place = self.pausing.iter().position(|(_, pausing, _)| *pausing == leaf);
                 let Some((.., found)) = place.and_then(|at| self.pausing.remove(at)) else {
-                    return;
+                    return false;
                 };
                 self.pausing_items -= found.len();
             }
         }
         self.ask(Question::Leave { leaf });
-        self.outcome.unresolved += 1;
+        true
     }
 
     /// Asks and begins as much as the bounds allow.
@@ -476,7 +526,7 @@ impl Initiator {
         }
         if !self.is_waiting() && self.pausing.is_empty() && self.again.is_empty() {
             self.ask(Question::Close);
-            self.outcome.complete = self.outcome.unresolved == 0;
+            self.outcome.complete = self.outcome.unresolved == 0 && self.outcome.postponed == 0;
             self.end(Effect::Ended(self.outcome));
         }
     }

@@ -25,7 +25,7 @@ use super::event::{
 };
 use super::finding::{Sides, Snapshot};
 use super::peers::{Cause, Peers};
-use super::session::{Opened, Session, SessionEvent, SessionKey};
+use super::session::{Abilities, Opened, Session, SessionEvent, SessionKey};
 
 /// Leaves that all sessions together read or encode as responders, at some 130 KiB each. The
 /// initiators of four peers have as many under way at most. Beyond this bound, a leaf is refused,
@@ -46,8 +46,8 @@ pub struct AntiEntropy {
     peers: Peers,
     /// The peers that fill an incomplete copy if they can.
     preferred_sources: BTreeSet<NodeId>,
-    /// The peers that know the catch-up phase.
-    catch_up_peers: BTreeSet<NodeId>,
+    /// What the releases of the connected peers know.
+    abilities: BTreeMap<NodeId, Abilities>,
     /// For each cause, at most `sessions_max` as the initiator, and twice as many as the responder.
     sessions: BTreeMap<SessionKey, Session>,
     /// How far each incomplete partition was filled by sessions that broke off. Without this, a link that
@@ -100,7 +100,7 @@ impl AntiEntropy {
             rng: Xoshiro256PlusPlus::seed_from_u64(seed ^ config.node.0.rotate_left(32)),
             peers: Peers::default(),
             preferred_sources: BTreeSet::new(),
-            catch_up_peers: BTreeSet::new(),
+            abilities: BTreeMap::new(),
             sessions: BTreeMap::new(),
             filled_until: BTreeMap::new(),
             reads: BTreeMap::new(),
@@ -223,11 +223,12 @@ impl AntiEntropy {
     /// Sets whether the sessions that this node opens with a peer catch up, which the peer's release must
     /// know. Losing the peer resets this to false.
     pub fn allow_catch_up(&mut self, node: NodeId, is_allowed: bool) {
-        if is_allowed {
-            self.catch_up_peers.insert(node);
-        } else {
-            self.catch_up_peers.remove(&node);
-        }
+        self.abilities.entry(node).or_default().may_catch_up = is_allowed;
+    }
+
+    /// Like [`allow_catch_up`](Self::allow_catch_up), for comparing large leaves in parts.
+    pub fn allow_splits(&mut self, node: NodeId, is_allowed: bool) {
+        self.abilities.entry(node).or_default().may_split = is_allowed;
     }
 
     /// Whether this read or store belongs to a session with an incomplete copy. It is false after
@@ -430,7 +431,7 @@ impl AntiEntropy {
     }
 
     fn lost(&mut self, local: Local<'_>, node: NodeId) {
-        self.catch_up_peers.remove(&node);
+        self.abilities.remove(&node);
         self.peers.clear_all_due(node);
         if let Some(peer) = self.peers.get_mut(node) {
             peer.is_connected = false;

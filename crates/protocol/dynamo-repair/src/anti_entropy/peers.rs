@@ -3,6 +3,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use dynamo_types::{Instant, NodeId, PartitionId};
 
@@ -75,10 +76,20 @@ pub(super) struct Link {
     pub(super) refusals: u32,
     /// How badly sessions have gone since the last verification or the last reset.
     pub(super) setbacks: u8,
+    /// Until when sessions leave out the leaves that keep changing, because their last scan was expensive.
+    pub(super) rests_until: Option<Instant>,
     /// When the next session about it is due.
     due: Option<Instant>,
     /// The session about it that is under way.
     session: Option<SessionKey>,
+}
+
+impl Link {
+    /// Whether a rest lasts, and neither node is known to need a comparison.
+    pub(super) fn may_rest(&self, now: Instant) -> bool {
+        let is_needed = self.verified.is_none() || self.is_uncompared || self.missed_at.is_some();
+        !is_needed && Some(now) < self.rests_until
+    }
 }
 
 impl Peers {
@@ -178,6 +189,22 @@ impl Peers {
 
     pub(super) fn set_missed(&mut self, node: NodeId, partition: PartitionId, at: Instant) {
         self.change(node, partition, |link| link.missed_at = Some(at));
+    }
+
+    /// Begins a rest after a session. A session that left something out does not prolong a rest, or its
+    /// scans of other leaves could postpone the changing leaves for ever.
+    pub(super) fn rest(
+        &mut self,
+        node: NodeId,
+        partition: PartitionId,
+        rest: Range<Instant>,
+        is_complete: bool,
+    ) {
+        self.change(node, partition, |link| {
+            if is_complete || link.rests_until <= Some(rest.start) {
+                link.rests_until = link.rests_until.max(Some(rest.end));
+            }
+        });
     }
 
     pub(super) fn count_refusal(&mut self, node: NodeId, partition: PartitionId) {

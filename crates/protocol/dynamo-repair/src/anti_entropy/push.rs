@@ -14,6 +14,8 @@ use super::finding::NameKey;
 
 /// Names looked up at a time. The next lookup waits until fewer than this many records are pending.
 const NAMES_AT_ONCE: usize = 2048;
+/// A new fill begins only if the other copy lacks at least one in this many of the partition's records.
+const MISSING_PART_MIN: u64 = 16;
 
 /// The records that this side has yet to pass to the exchange.
 #[derive(Debug)]
@@ -56,7 +58,10 @@ impl Push {
     ) -> Self {
         let start = |depth: u8| from.map(|(leaf, _)| leaf.ancestor(depth.min(leaf.depth())));
         leaves.retain(|leaf| start(leaf.depth()).is_none_or(|start| *leaf >= start));
-        if !lacks_most_of(&leaves, theirs, ours) {
+        // A key group can put a whole partition into one leaf, which must not be sent for a few records.
+        let is_worthwhile =
+            from.is_some() || ours.saturating_sub(theirs) >= ours / MISSING_PART_MIN;
+        if !is_worthwhile || !lacks_most_of(&leaves, theirs, ours) {
             return Self::Nothing;
         }
         leaves.sort_unstable_by_key(|leaf| leaf.index());
@@ -127,7 +132,7 @@ impl Push {
 }
 
 /// Whether a copy with `theirs` records lacks at least half of the records that a copy with `ours` has in
-/// these leaves. Records are spread evenly over the leaves, and all other leaves are equal.
+/// these leaves. It assumes that records are spread evenly over the leaves, and that all other leaves are equal.
 fn lacks_most_of(leaves: &[NodePath], theirs: u64, ours: u64) -> bool {
     let Some(leaf) = leaves.first() else { return false };
     let in_leaves = (u128::from(ours) * leaves.len() as u128) >> (4 * leaf.depth());
@@ -146,6 +151,13 @@ mod tests {
         assert!(!lacks_most_of(&leaves(256), 250_000, 256_000), "a disk that is a little old");
         assert!(!lacks_most_of(&leaves(1), 256_000, 256_000), "a write in flight");
         assert!(!lacks_most_of(&[], 0, 256_000));
+    }
+
+    #[test]
+    fn the_leaf_of_a_group_is_not_streamed_for_a_few_missing_records() {
+        let fill = |theirs| Push::fill(Vec::from_iter(NodePath::new(2, 7)), None, theirs, 300_000);
+        assert!(matches!(fill(299_000), Push::Nothing));
+        assert!(matches!(fill(100_000), Push::Leaves { .. }));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use super::finding::{
     Effect, Event, FindingConfig, LEAF_ITEMS_MAX, NameKey, Outcome, ScannedLeaf, Snapshot,
     differing,
 };
+use super::large_leaves::EqualParts;
 use super::leaf_solver::{is_list_shorter, low_half};
 
 /// The most items that the initiator wants and has not settled, 12 bytes each: as many as an honest
@@ -36,10 +37,11 @@ pub struct Responder {
     /// At most twice `leaves_at_once`. No leaf is added while `has_room` is false.
     leaves: BTreeMap<NodePath, Leaf>,
     has_room: bool,
-    /// Leaves that are solved but not settled; at most as many as have differing sums.
+    /// Leaves that are solved but not settled; at most `WANTED_MAX`.
     solved: BTreeMap<NodePath, Solved>,
     /// The number of items in `solved`; at most `WANTED_MAX`.
     wanted: usize,
+    equal_parts: EqualParts,
     outcome: Outcome,
     is_done: bool,
     effects: VecDeque<Effect<Answer>>,
@@ -96,6 +98,7 @@ impl Responder {
             has_room: true,
             solved: BTreeMap::new(),
             wanted: 0,
+            equal_parts: EqualParts::default(),
             outcome: Outcome::default(),
             is_done: false,
             effects: VecDeque::new(),
@@ -178,7 +181,9 @@ impl Responder {
                     self.outcome.leaves += 1;
                     let scanned = *scanned;
                     self.leaves.remove(&leaf);
-                    self.effects.push_back(Effect::LeafAgrees { leaf, scanned });
+                    if let Some((leaf, scanned)) = self.equal_parts.add(self.depth, leaf, scanned) {
+                        self.effects.push_back(Effect::LeafAgrees { leaf, scanned });
+                    }
                 }
             }
             Question::Leave { leaf } => self.forget(leaf),
@@ -227,7 +232,7 @@ impl Responder {
         };
         self.outcome.leaves += 1;
         self.outcome.found += wanted.len() as u64;
-        if self.wanted + wanted.len() > WANTED_MAX {
+        if self.wanted + wanted.len() > WANTED_MAX || self.solved.len() >= WANTED_MAX {
             return self.unable(leaf, Unable::Busy);
         }
         let mut by_item: BTreeMap<ShortId, Option<NameKey>> =
@@ -283,7 +288,7 @@ impl Responder {
 
     /// Asks for the records of a leaf, if another leaf may be read.
     fn read(&mut self, leaf: NodePath, purpose: Leaf) {
-        if leaf.depth() != self.depth {
+        if leaf.depth() < self.depth {
             self.unable(leaf, Unable::NoLeaf);
         } else if !self.has_room || self.leaves.len() >= self.config.leaves_at_once * 2 {
             self.unable(leaf, Unable::Busy);
@@ -295,6 +300,14 @@ impl Responder {
 
     fn handle_leaf(&mut self, leaf: NodePath, items: &[LeafItem]) {
         match self.leaves.remove(&leaf) {
+            // Such a read may have stopped early. The leaf does not count as unresolved here: the
+            // initiator either compares its parts, or reports that it has left something out.
+            Some(Leaf::Reading(_) | Leaf::Settling(_))
+                if items.len() > self.config.leaf_items_max =>
+            {
+                self.forget(leaf);
+                self.answer(Answer::Unable { leaf, why: Unable::TooLarge });
+            }
             Some(Leaf::Reading(wanted)) => match ScannedLeaf::of(self.salt, items) {
                 Ok(ScannedLeaf { set, names, sum: scanned }) => {
                     let encoder = Encoder::new(set);

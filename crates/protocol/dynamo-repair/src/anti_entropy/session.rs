@@ -20,6 +20,7 @@ use super::event::{LeafItem, Partitions};
 use super::exchange::{Exchange, ExchangeEffect};
 use super::finding::{Effect, Event, FindingConfig, Outcome, Snapshot};
 use super::initiator::Initiator;
+use super::large_leaves::ScanCost;
 use super::peers::Cause;
 use super::push::Page;
 use super::responder::Responder;
@@ -51,6 +52,9 @@ pub(super) struct Session {
     pub(super) sent_at: Instant,
     /// Whether this node's disk has refused one of its records for lack of space.
     pub(super) is_disk_full: bool,
+    /// Whether it leaves out the leaves that keep changing. Only an initiator decides this.
+    pub(super) rests: bool,
+    pub(super) scan_cost: ScanCost,
     /// Our clock in the snapshot; `None` if the copy is incomplete.
     ours: Option<Arc<DotClock>>,
     /// The other side's clock, empty if its copy is incomplete. `None` until it takes part.
@@ -73,6 +77,13 @@ pub(super) struct Opened {
     pub(super) snapshot: Snapshot,
     /// See [`Partitions::change_count`].
     pub(super) change_count: u64,
+}
+
+/// What the release of a peer knows.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Abilities {
+    pub(super) may_catch_up: bool,
+    pub(super) may_split: bool,
 }
 
 /// This node's side of the search for differing records.
@@ -151,14 +162,14 @@ impl Session {
         leaves_at_once: usize,
         key: SessionKey,
         mine: Opened,
-        may_catch_up: bool,
+        Abilities { may_catch_up, may_split }: Abilities,
     ) -> Self {
         // No write is on its way to a former member, so there is nothing to pause for. Its session also
         // has to name every differing key, for the change feeds.
         let any_left = mine.snapshot.sides.any_left();
         let pause = if any_left { Duration::ZERO } else { config.pause };
         let role = |mine| {
-            let finding = FindingConfig { pause, leaves_at_once };
+            let finding = FindingConfig { pause, leaves_at_once, may_split, ..config.finding() };
             let mut initiator = Initiator::new(finding, key.session, mine);
             if may_catch_up && !any_left {
                 initiator.defer_leaves();
@@ -176,7 +187,7 @@ impl Session {
         mine: Opened,
         opening: Opening,
     ) -> Self {
-        let finding = FindingConfig { pause: config.pause, leaves_at_once: config.leaves_max };
+        let finding = config.finding();
         let role = |mine| Role::Responder(Responder::new(finding, key.session, mine, opening));
         Self::new(now, config, key, mine, role)
     }
@@ -196,6 +207,8 @@ impl Session {
             began: now,
             sent_at: now,
             is_disk_full: false,
+            rests: false,
+            scan_cost: ScanCost::new(mine.tree.depth()),
             exchange: Exchange::new(mine.clock.is_none(), mine.sides),
             ours: mine.clock.clone(),
             theirs: None,
@@ -217,6 +230,9 @@ impl Session {
             return;
         }
         self.heard = now;
+        if let SessionEvent::Leaf { leaf, items } = &event {
+            self.scan_cost.add(*leaf, items.len());
+        }
         match (event, &mut self.role) {
             (SessionEvent::Question(question), Role::Responder(responder)) => {
                 responder.handle(Event::Received(question));
@@ -294,9 +310,12 @@ impl Session {
                 (CatchUpAction::Read(page), _) => {
                     self.effects.push_back(SessionEffect::ReadPage(page))
                 }
-                (CatchUpAction::Scan { leaves }, Role::Initiator(initiator)) => {
+                (CatchUpAction::Scan { mut leaves }, Role::Initiator(initiator)) => {
                     let verified = initiator.differing_leaves() - leaves.len();
                     self.effects.push_back(SessionEffect::CaughtUp(verified));
+                    if self.rests {
+                        initiator.postpone_changing(&mut leaves, copy.tree);
+                    }
                     initiator.resume(now, leaves);
                 }
                 // Only an initiator compares.

@@ -8,8 +8,14 @@ use crate::pair::{Faults, Pair};
 
 /// Plays the history of a seed, then lets the members settle.
 pub(crate) fn play(seed: u64) -> Result<Pair, String> {
+    play_with(seed, |_| {})
+}
+
+/// Like [`play`], after a change of the new members.
+pub(crate) fn play_with(seed: u64, prepare: fn(&mut Pair)) -> Result<Pair, String> {
     let keys = 3 + usize::try_from(seed / 9 % 8).unwrap();
     let mut pair = Pair::new(seed, 1 + u16::try_from(seed / 3 % 3).unwrap(), keys);
+    prepare(&mut pair);
     if seed % 7 >= 2 {
         pair.allow_catch_up();
         pair.members[0].forgets_writes = seed % 7 == 2;

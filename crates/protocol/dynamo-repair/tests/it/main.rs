@@ -8,6 +8,8 @@
 mod catch_up;
 #[cfg(not(planted_bugs))]
 mod finding;
+#[cfg(not(planted_bugs))]
+mod groups;
 mod histories;
 #[cfg(not(planted_bugs))]
 mod members;

@@ -16,8 +16,8 @@ use dynamo_repair::anti_entropy::{
     Partitions, RecentKeys,
 };
 use dynamo_types::{
-    ActorId, CheckpointName, Instant, NodeId, ObjectName, PartitionCount, PartitionId, Position,
-    RegisterTag,
+    ActorId, Bucket, CheckpointName, Instant, Key, NodeId, ObjectName, PartitionCount, PartitionId,
+    Position, RegisterTag,
 };
 use dynamo_versioning::testing::put;
 use dynamo_versioning::{Content, Dot, DotClock, DotSet, Record};
@@ -129,6 +129,9 @@ pub(crate) struct Pair {
     pub(crate) scans: usize,
     pub(crate) pages: usize,
     catches_up: bool,
+    splits: bool,
+    /// The settings of both machines, except for the node.
+    config: AntiEntropyConfig,
     is_connected: bool,
     rng: Xoshiro256PlusPlus,
     queue: BTreeMap<(Instant, u64), (usize, Pending)>,
@@ -153,8 +156,8 @@ pub(crate) fn q() -> PartitionCount {
     PartitionCount::new(4).expect("a power of two")
 }
 
-fn machine(side: usize, seed: u64) -> AntiEntropy {
-    AntiEntropy::new(AntiEntropyConfig::new(NodeId(side as u64)), seed)
+fn machine(config: AntiEntropyConfig, side: usize, seed: u64) -> AntiEntropy {
+    AntiEntropy::new(AntiEntropyConfig { node: NodeId(side as u64), ..config }, seed)
 }
 
 impl Pair {
@@ -169,9 +172,10 @@ impl Pair {
         });
         let items = (0..).map(|number| item(number, 0).1);
         let items = items.filter(|item| partitions.contains(&q().partition_of(item.position)));
+        let config = AntiEntropyConfig::new(NodeId(0));
         let mut pair = Self {
             now: Instant::ZERO + SECOND,
-            machines: [0, 1].map(|side| machine(side, rng.next_u64())),
+            machines: [0, 1].map(|side| machine(config, side, rng.next_u64())),
             members,
             names: items.map(|item| item.name).take(keys).collect(),
             partitions,
@@ -181,6 +185,8 @@ impl Pair {
             scans: 0,
             pages: 0,
             catches_up: false,
+            splits: false,
+            config,
             is_connected: false,
             rng,
             queue: BTreeMap::new(),
@@ -203,6 +209,28 @@ impl Pair {
         (0..2).for_each(|side| self.machines[side].allow_catch_up(NodeId(1 - side as u64), true));
     }
 
+    /// Makes all keys one group in partition 0, and restarts both members with these settings. Call it
+    /// before the first write.
+    pub(crate) fn group_keys(&mut self, leaf_items_max: usize, hot_rows_per_interval: u64) {
+        let bucket = Bucket::parse("+carts").unwrap();
+        let name = |group: usize, key: usize| ObjectName {
+            bucket: bucket.clone(),
+            key: Key::new(format!("{group}/{key}")).unwrap(),
+        };
+        let is_first =
+            |group: &usize| q().partition_of(Position::of_object(&name(*group, 0))).0 == 0;
+        let group = (0..100).find(is_first).unwrap();
+        self.names = (0..self.names.len()).map(|key| name(group, key)).collect();
+        self.config = AntiEntropyConfig { leaf_items_max, hot_rows_per_interval, ..self.config };
+        (0..2).for_each(|side| self.restart(side));
+    }
+
+    /// Lets all later sessions compare large leaves in parts.
+    pub(crate) fn allow_splits(&mut self) {
+        self.splits = true;
+        (0..2).for_each(|side| self.machines[side].allow_splits(NodeId(1 - side as u64), true));
+    }
+
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         usize::try_from(self.rng.next_u64() % bound as u64).expect("below a usize")
     }
@@ -216,6 +244,9 @@ impl Pair {
         if !std::mem::replace(&mut self.is_connected, true) {
             if self.catches_up {
                 self.allow_catch_up();
+            }
+            if self.splits {
+                self.allow_splits();
             }
             for side in [0, 1] {
                 let (node, shared) = (NodeId(1 - side as u64), self.partitions.clone());
@@ -236,7 +267,7 @@ impl Pair {
     pub(crate) fn restart(&mut self, side: usize) {
         self.disconnect();
         self.queue.retain(|_, (to, pending)| *to != side || matches!(pending, Pending::Message(_)));
-        self.machines[side] = machine(side, self.rng.next_u64());
+        self.machines[side] = machine(self.config, side, self.rng.next_u64());
         self.connect();
     }
 

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use dynamo_checker::history::HostIndex;
+use dynamo_messages::Request;
 use dynamo_protocol::{AntiEntropyCounters, RepairRates};
 use dynamo_simulator::options::Programs;
 use dynamo_simulator::script::{self, Script, Traffic};
-use dynamo_types::{Format, PartitionCount};
+use dynamo_types::{Bucket, Format, PartitionCount};
 
 use super::{HOUR, SECOND, node};
-use crate::steps::committed;
+use crate::steps::{committed, stored};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -54,6 +55,33 @@ fn a_node_that_has_missed_writes_catches_up_without_a_scan() {
     assert!(keys.iter().all(|key| script.has_row(hosts[2], key)));
     assert_eq!(total(&script, |it| it.leaves), 0);
     assert!((20..=40).contains(&script.records_sent()), "each peer sends each key at most once");
+}
+
+/// The group's only leaf has more rows than one scan returns.
+#[test]
+fn the_replicas_of_a_large_group_agree_after_restarts_and_a_lost_disk() {
+    let count = PartitionCount::new(16).unwrap();
+    let mut script = Script::lockstep_with(3, 3, |options| options.partitions = count);
+    script.wait(3 * SECOND);
+    let hosts = script.hosts();
+    for key in 0..4300 {
+        if key == 4200 {
+            script.isolate(hosts[2], true);
+            script.wait(10 * SECOND);
+        }
+        let mut put = script.mutation(&format!("group/{key}"), Some("v"), &[]);
+        put.name.bucket = Bucket::parse("+a").unwrap();
+        stored(&script.request(hosts[0], Request::Mutate(put)));
+    }
+    // The restarts lose the keys of the missed writes, so only a scan can find them.
+    hosts[..2].iter().for_each(|host| script.restart(*host));
+    script.isolate(hosts[2], false);
+    script.wait(MINUTE);
+    assert!(total(&script, |it| it.leaves) > 0);
+    assert_eq!(script.object_rows(hosts[2]), 4300);
+    script.lose_disks(&[hosts[1]]);
+    script.wait(MINUTE);
+    assert_eq!((script.object_rows(hosts[1]), script.incomplete_partitions(hosts[1])), (4300, 0));
 }
 
 /// The cap delays each page for longer than a session may be silent.

@@ -5,6 +5,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use dynamo_repair::anti_entropy::{AntiEntropy, AntiEntropyEffect, ReadId};
 use dynamo_repair::budget::Work;
 
+use super::LeafScan;
 use super::pages::PageRead;
 
 /// At most 288 sessions run concurrently. Each of them reads 16 records and a few leaves at a time, and
@@ -17,6 +18,8 @@ const TASKS_MANY: usize = 4_096;
 pub(super) enum Task {
     Effect(AntiEntropyEffect),
     Page(PageRead),
+    /// The next scan of a large leaf.
+    Leaf(LeafScan),
 }
 
 /// One queue for each kind of work.
@@ -34,7 +37,9 @@ impl Task {
     fn is_awaited_by(&self, machine: &AntiEntropy) -> bool {
         match self {
             Self::Effect(effect) => machine.is_awaited(effect),
-            Self::Page(page) => machine.is_read_awaited(page.read),
+            Self::Page(PageRead { read, .. }) | Self::Leaf(LeafScan { read, .. }) => {
+                machine.is_read_awaited(*read)
+            }
         }
     }
 }
@@ -47,6 +52,11 @@ impl Delayed {
             tasks.retain(|task| task.is_awaited_by(machine));
             *kept = tasks.len();
         }
+    }
+
+    /// Continues a leaf before any other task, so that few leaves hold their items in memory.
+    pub(super) fn resume(&mut self, leaf: LeafScan) {
+        self.0.entry(leaf.work).or_default().tasks.push_front(Task::Leaf(leaf));
     }
 
     /// The oldest task that a session still needs.
@@ -65,7 +75,10 @@ impl Delayed {
     }
 
     pub(super) fn pages(&self) -> impl Iterator<Item = ReadId> {
-        self.tasks().filter_map(|task| if let Task::Page(it) = task { Some(it.read) } else { None })
+        self.tasks().filter_map(|task| match task {
+            Task::Page(PageRead { read, .. }) | Task::Leaf(LeafScan { read, .. }) => Some(*read),
+            Task::Effect(_) => None,
+        })
     }
 
     fn tasks(&self) -> impl Iterator<Item = &Task> {

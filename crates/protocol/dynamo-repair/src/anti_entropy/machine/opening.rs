@@ -117,8 +117,11 @@ impl AntiEntropy {
         if self.peers.link(node, partition).is_some_and(|link| link.is_uncompared) {
             config.pause = Duration::ZERO;
         }
-        let may_catch_up = self.catch_up_peers.contains(&node);
-        let mut session = Session::open(local.now, config, leaves, key, mine, may_catch_up);
+        let abilities = self.abilities.get(&node).copied().unwrap_or_default();
+        let mut session = Session::open(local.now, config, leaves, key, mine, abilities);
+        session.rests = cause == Cause::Repair
+            && !state.incomplete
+            && self.peers.link(node, partition).is_some_and(|link| link.may_rest(local.now));
         session.resume_fill(self.filled_until.get(&partition).copied());
         self.add(key, cause, session);
         self.carry_out(local, key);

@@ -202,6 +202,14 @@ impl AntiEntropy {
         let outcome = session.outcome();
         self.counters.leaves += u64::from(outcome.leaves);
         self.counters.leaves_unresolved += u64::from(outcome.unresolved);
+        self.counters.leaves_split += u64::from(outcome.splits);
+        self.counters.leaves_postponed += u64::from(outcome.postponed);
+        let rest =
+            local.partitions.state(partition).map(|it| session.scan_cost.rest(&self.config, it));
+        if let Some(rest) = rest.filter(|rest| !rest.is_zero()) {
+            let is_complete = matches!(ending, Ending::Complete(_));
+            self.peers.rest(key.peer, partition, session.began..local.now + rest, is_complete);
+        }
         let recovers = local.is_incomplete(partition);
         let retry = local.now + self.config.retry + self.random_up_to(self.config.retry);
         let is_transfer = session.cause == Cause::Transfer;

@@ -89,7 +89,8 @@ impl Pair {
                 }
                 AntiEntropyEffect::ReadLeaf { read, partition, leaf } => {
                     self.scans += 1;
-                    let items = self.copy(side, partition).items(leaf);
+                    let mut items = self.copy(side, partition).items(leaf);
+                    items.truncate(self.config.leaf_items_max + 1);
                     Pending::Read(AntiEntropyEvent::LeafRead { read, items })
                 }
                 AntiEntropyEffect::ReadRecord { read, .. } if fails => {
