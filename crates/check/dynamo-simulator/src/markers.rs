@@ -275,15 +275,15 @@ markers! {
     /// The whole history of the group was judged.
     GroupJudged = "transactions: whole history judged", at_least 900;
     /// A commit succeeded.
-    Committed = "transactions: commit", at_least 10000;
+    Committed = "transactions: commit", at_least 30000;
     /// A commit succeeded when it was sent again.
-    CommitResent = "transactions: resent commit", at_least 1000;
+    CommitResent = "transactions: resent commit", at_least 2000;
     /// A condition of a commit did not hold.
-    CommitRejected = "transactions: rejected commit", at_least 10000;
-    /// The outcome of a write was unknown.
-    CommitUnknown = "transactions: outcome unknown", at_least 1000;
+    CommitRejected = "transactions: rejected commit", at_least 30000;
+    /// The outcome of a commit was unknown.
+    CommitUnknown = "transactions: outcome unknown", at_least 3000;
     /// A snapshot was answered.
-    Snapshot = "transactions: snapshot", at_least 10000;
+    Snapshot = "transactions: snapshot", at_least 30000;
     /// A seed had the theme of a long life. The markers below count per thousand such seeds.
     LongLifeSeed = "seed with a long life", at_least 0;
     /// A cluster came to rest after an episode, and served every key.

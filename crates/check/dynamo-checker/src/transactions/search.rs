@@ -35,6 +35,9 @@ type Position = (u128, State);
 /// The steps without an end that a way to a position has used, and could otherwise use again.
 type Spent = BTreeSet<usize>;
 type Positions = BTreeMap<Position, Vec<Spent>>;
+/// When the last step begins that needs a key to hold something that cannot return. Without this, each unknown
+/// outcome on other keys would double the positions until the next snapshot.
+type Needed = BTreeMap<(usize, Option<u64>), Instant>;
 
 impl Step {
     pub(super) fn expiry(invoked: Instant, key: usize, number: u64) -> Self {
@@ -80,6 +83,7 @@ struct Search<'a> {
     /// The steps that await their end, by their bits.
     open: BTreeMap<u128, usize>,
     endless: Vec<usize>,
+    needed: &'a Needed,
     /// How many ways to a position the search keeps. If it drops one, it may miss an order, but invents none.
     width: usize,
     has_dropped: bool,
@@ -94,10 +98,23 @@ pub(super) fn run(steps: &[Step], keys: usize, mut work: u64, legend: &str) -> R
         events.insert((step.invoked, false, index));
         events.extend(step.ended.map(|at| (at, true, index)));
     }
-    let mut width = 1;
+    let writes = BTreeSet::from_iter(steps.iter().flat_map(|step| step.writes.iter().copied()));
+    let mut needed = Needed::new();
+    for &(at, _, index) in events.iter().filter(|it| !it.1 && steps[it.2].ended.is_some()) {
+        for &(key, condition, _) in steps[index].conditions.iter().filter(|it| it.2) {
+            match condition {
+                Condition::Version(number) => needed.insert((key, Some(number)), at),
+                Condition::Absent if !writes.contains(&(key, None)) => {
+                    needed.insert((key, None), at)
+                }
+                _ => None,
+            };
+        }
+    }
+    let (needed, mut width) = (&needed, 1);
     loop {
         let (open, endless, has_dropped) = Default::default();
-        let mut search = Search { steps, open, endless, width, has_dropped, work };
+        let mut search = Search { steps, open, endless, needed, width, has_dropped, work };
         let mut positions = Positions::from([((0, vec![(None, 0); keys]), vec![Spent::new()])]);
         let stop = events.iter().find(|(_, is_end, index)| {
             !if *is_end { search.end(*index, &mut positions) } else { search.begin(*index) }
@@ -163,7 +180,12 @@ impl Search<'_> {
                     let Some(next) = steps[*open].after(&state) else { continue };
                     queue.push_front(((done | bit, next), spent.clone()));
                 }
-                for endless in self.endless.iter().filter(|endless| !spent.contains(endless)) {
+                let is_needed = |&(key, _): &(usize, _)| {
+                    self.needed.get(&(key, state[key].0)).copied() > steps[index].ended
+                };
+                let may_run =
+                    |it: &&usize| !spent.contains(it) && !steps[**it].writes.iter().any(is_needed);
+                for endless in self.endless.iter().filter(may_run) {
                     let Some(next) = steps[*endless].after(&state) else { continue };
                     let mut spent = spent.clone();
                     spent.extend((!steps[*endless].is_outdated(&next)).then_some(endless));

@@ -80,6 +80,7 @@ impl Cluster {
             objects[0] = first[0].clone();
         }
         *end = Some((self.now, answer.clone()));
+        let is_commit = matches!(request, Request::Commit(_));
         let is_retry = matches!(request, Request::Commit(commit) if commit.retry);
         let teller = state.clients[client].teller.as_mut().expect("only tellers ask");
         let is_answered = match &answer {
@@ -95,7 +96,7 @@ impl Cluster {
                 true
             }
         };
-        self.markers.hit_if(Marker::CommitUnknown, is_unknown(&answer));
+        self.markers.hit_if(Marker::CommitUnknown, is_commit && is_unknown(&answer));
         *if is_answered { &mut self.operations.ok } else { &mut self.operations.failed } += 1;
         self.wake_after_answer(client, attempt, is_answered);
     }
