@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::Access;
 use crate::fills::{CopySizes, Gain, Size};
+use crate::partition_sizes::LargeCopy;
 
 /// The latency bound of requests that are slower than the histograms' last bucket.
 pub const UNBOUNDED: u64 = u64::MAX;
@@ -53,6 +54,8 @@ pub struct Figures {
     /// The member's complete copies of the partitions that each other member holds too, or will hold after
     /// all transfers. Empty up to release 0.1.5, and if there are too many such members to report.
     pub shared_sizes: BTreeMap<u64, Size>,
+    /// The first few copies above the supported size. Empty up to release 0.1.5.
+    pub large_copies: Vec<LargeCopy>,
     /// The recent progress of repairs, refills and transfers to the member. `None` if there was none.
     pub gain: Option<Gain>,
     /// The partitions for which the member has forgotten its promises.
@@ -89,6 +92,8 @@ pub struct Figures {
     pub expiring_certificates: BTreeMap<String, u64>,
     /// `None` up to release 0.1.5, and if `http.compare_access` is off.
     pub access: Option<Access>,
+    /// The time since a client of release 0.1.2 got the sizes of only some buckets, as its backups do.
+    pub hid_buckets_seconds: Option<u64>,
     /// The buckets with an SLA, by name.
     pub buckets: BTreeMap<String, BucketFigures>,
 }

@@ -15,7 +15,7 @@ use crate::fills::Fill;
 use crate::reach::Quorum;
 use crate::summary::{CUT_SECONDS, Presence, Summary};
 use crate::words::{clause, count, gigabytes, list, percent};
-use crate::{certificates, copies};
+use crate::{certificates, copies, partition_sizes};
 
 /// The loss of a node can fail requests for a few seconds, until its links time out.
 const FAILING_SECONDS: u64 = 10;
@@ -104,8 +104,10 @@ impl Judge<'_> {
             self.secrets_differ(),
             self.tokens_differ(),
             self.tls_differs(),
+            crate::old_backups::buckets_hidden(self.facts),
             certificates::expiring(self.facts),
             self.sla_missed_in_hour(),
+            partition_sizes::partition_too_large(self.facts),
             self.members_run_out(),
             self.copies_uneven(),
             self.one_copy(),

@@ -25,6 +25,8 @@ pub mod facts;
 pub mod figures;
 pub mod fills;
 pub mod findings;
+mod old_backups;
+pub mod partition_sizes;
 pub mod reach;
 mod replication;
 mod serving;

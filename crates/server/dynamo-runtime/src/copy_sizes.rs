@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use dynamo_overview::fills::{CopySizes, Size};
+use dynamo_overview::partition_sizes::LargeCopy;
 use dynamo_protocol::Node;
 use dynamo_types::{NodeId, PartitionId};
 
@@ -17,6 +18,10 @@ pub(crate) fn of(node: &Node) -> CopySizes {
         *sum = sum.plus(Size { copies: 1, records, bytes });
     }
     sizes
+}
+
+pub(crate) fn large(node: &Node) -> Vec<LargeCopy> {
+    LargeCopy::among(node.own_copies().map(|(partition, _)| (partition, node.counted(partition))))
 }
 
 /// The complete copies that this node shares with each other member once all transfers have ended. Empty

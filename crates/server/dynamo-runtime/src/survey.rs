@@ -16,6 +16,7 @@ mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dynamo_activity::KeyTracker;
@@ -113,6 +114,8 @@ pub(crate) struct Survey {
     /// Set by the first call of [`advance`](Self::advance).
     pub(crate) started_at: Option<WallTime>,
     check_at: Instant,
+    /// When a possible backup last got an incomplete list of buckets.
+    hid_buckets_at: Option<Instant>,
     timeline: Timeline,
     history: History,
     process: ProcessMeter,
@@ -145,6 +148,7 @@ impl Survey {
             findings: FindingLog::default(),
             started_at: None,
             check_at: Instant::ZERO,
+            hid_buckets_at: None,
             timeline: Timeline::default(),
             history: History::default(),
             process: ProcessMeter::default(),
@@ -276,6 +280,9 @@ impl Survey {
     fn observe(&mut self, shell: &Shell<'_>) {
         self.disk.refresh(&self.engine);
         self.process.observe(shell.now.monotonic);
+        if shell.native.has_hidden_buckets.swap(false, Ordering::Relaxed) {
+            self.hid_buckets_at = Some(shell.now.monotonic);
+        }
         shell.native.door.metrics().load().advance(shell.now.monotonic);
         self.history.observe(shell.now, self.own, shell.node, shell.totals());
     }
@@ -310,8 +317,11 @@ impl Survey {
             linearizable_requests: shell.node.counters().linearizable_requests,
             incomplete_copies: Some(shell.node.incomplete_copies().collect()),
             sizes: Some(crate::copy_sizes::of(shell.node)),
+            large_copies: crate::copy_sizes::large(shell.node),
             shared_sizes: crate::copy_sizes::shared(self.own, shell.node),
             access: self.access.figures(),
+            hid_buckets_seconds: (self.hid_buckets_at)
+                .map(|at| shell.now.monotonic.saturating_since(at).as_secs()),
             forgotten_promises: shell.node.forgotten_promises().collect(),
             restarting_transfers: shell.node.restarting_transfers() as u64,
             uncompared_partitions: shell.node.uncompared_partitions() as u64,
