@@ -1,10 +1,11 @@
 //! What each kind of request reads or writes. Admission knows nothing else about requests.
 
 use dynamo_datatypes::{self as datatypes, Command, Outcome};
+use dynamo_messages::Invalid::ValueTooLarge;
 use dynamo_messages::range::RangeRequest;
-use dynamo_messages::{Commit, Mutation, Options, Reply, Request, Snapshot, Update};
+use dynamo_messages::{Commit, Failure, Mutation, Options, Reply, Request, Snapshot, Update};
 use dynamo_types::ObjectName;
-use dynamo_types::limits::LIST_LIMIT_MAX;
+use dynamo_types::limits::{LIST_LIMIT_MAX, OBJECT_BYTES_MAX};
 use dynamo_versioning::Content;
 
 use crate::large_keys::LargeKeys;
@@ -28,9 +29,10 @@ pub(crate) enum Work<'a> {
     Exempt,
 }
 
-/// A request's use of one object.
+/// A request's use of one object, or of several in a transaction.
 pub(crate) struct Access<'a> {
     pub(crate) kind: Kind,
+    /// The object, or the first object of a transaction.
     pub(crate) name: &'a ObjectName,
     /// Mutable, because a wait shortens the timeout.
     pub(crate) options: &'a mut Options,
@@ -67,10 +69,11 @@ impl<'a> Work<'a> {
                 let Update { name, options, .. } = update;
                 object(kind, name, options)
             }
-            // The first key stands for all keys, so its size is that of the whole transaction.
             // The state machine refuses a transaction without keys.
             Request::Commit(commit) => {
-                let kind = Kind::Put { bytes: commit.value_bytes() };
+                // Even a check or a delete loads its key's value.
+                let loaded = keys.total_of(commit.operations.iter().map(|it| &it.name));
+                let kind = Kind::Put { bytes: commit.value_bytes().max(loaded) };
                 let Commit { operations, options, .. } = commit;
                 operations.first().map_or(Self::Exempt, |it| object(kind, &it.name, options))
             }
@@ -165,6 +168,10 @@ fn names_members(command: &Command) -> bool {
 pub(crate) fn object_bytes(request: &Request, reply: &Reply) -> Option<usize> {
     match (request.plain(), reply.plain()) {
         (_, Reply::Object(_) | Reply::Snapshot(_)) => Some(reply.value_bytes()),
+        // Its leader has loaded all values to find that out.
+        (Request::Snapshot(_), Reply::Failed(Failure::Invalid { reason: ValueTooLarge, .. })) => {
+            Some(OBJECT_BYTES_MAX)
+        }
         (Request::Update(update), Reply::Updated(updated)) => {
             update.commands.iter().zip(&updated.outcomes).filter_map(bytes_shown).max()
         }

@@ -209,14 +209,14 @@ impl Admission {
             Work::Listing { permits } => {
                 (Class::Listings, Weight::Fixed(permits), self.limits.capped_timeout(&mut request))
             }
-            Work::Object(Access { kind, name, options }) => {
+            Work::Object(Access { kind, options, .. }) => {
                 // The state machine refuses an invalid timeout at once, and says what is wrong.
                 let Some(timeout) = self.limits.timeout(options) else {
                     return Verdict::Start(request);
                 };
                 match kind {
                     Kind::Put { bytes } if bytes > self.limits.small_put_bytes_max => {
-                        self.keys.note_write(name, bytes);
+                        self.keys.note_request(&request, bytes);
                         (Class::LargeWrites, Weight::Fixed(bytes), timeout)
                     }
                     Kind::Put { .. } if yields => {
@@ -224,7 +224,7 @@ impl Admission {
                     }
                     Kind::Put { .. } => return self.start(node, now, client, request),
                     Kind::Get => {
-                        let is_large = self.keys.size_of(name) > 0;
+                        let is_large = self.keys.size_of_read(&request) > 0;
                         let get = Get {
                             running: (!is_large && !yields).then(|| request.clone()),
                             arrived,
@@ -293,8 +293,7 @@ impl Admission {
     ) -> Option<Reply> {
         self.refused_reads = refused_reads;
         let get = self.gets.remove(&client);
-        let Some((mut request, get)) = get.and_then(|mut get| Some((get.running.take()?, get)))
-        else {
+        let Some((request, get)) = get.and_then(|mut get| Some((get.running.take()?, get))) else {
             self.release(client);
             return Some(reply);
         };
@@ -306,8 +305,7 @@ impl Admission {
         }
         self.release(client);
         if let Some(bytes) = object_bytes(&request, &reply) {
-            let name = Access::of_kept(&mut request, &self.keys).name;
-            self.keys.note_size(name, bytes);
+            self.keys.note_read(&request, bytes);
         }
         Some(reply)
     }
@@ -316,6 +314,9 @@ impl Admission {
     pub fn note_peer_message(&mut self, message: &PeerMessage, bytes: usize) {
         let written = match message {
             PeerMessage::Write(write) => Some(&write.name),
+            PeerMessage::ForwardToHome { request, .. } => {
+                return self.keys.note_request(request, bytes);
+            }
             message => message.forwarded().map(|(_, name)| name),
         };
         if let Some(name) = written {
@@ -434,11 +435,11 @@ impl Admission {
         get: Get,
     ) -> Option<Reply> {
         self.queue(Class::LargeReads).pause_until(now + PAUSE);
-        let Access { name, options, .. } = Access::of_kept(&mut request, &self.keys);
         // Until a read shows the object's size, assume the worst.
-        if self.keys.size_of(name) == 0 {
-            self.keys.note_size(name, OBJECT_BYTES_MAX);
+        if self.keys.size_of_read(&request) == 0 {
+            self.keys.note_read(&request, OBJECT_BYTES_MAX);
         }
+        let options = Access::of_kept(&mut request, &self.keys).options;
         let timeout = self.limits.timeout(options).expect("only valid gets are kept");
         let arrived = get.arrived;
         let entry = Entry { client, request, weight: Weight::OfObject, space: 1, arrived, timeout };
@@ -460,7 +461,7 @@ impl Admission {
 fn weigh(entry: &Entry, limits: &Limits, keys: &LargeKeys, pipelines: &Pipelines) -> usize {
     match entry.weight {
         Weight::Fixed(weight) => weight,
-        Weight::OfObject => keys.size_of(entry.request.object().expect("a get names its object")),
+        Weight::OfObject => keys.size_of_read(&entry.request),
         Weight::OfReplies(connection) => limits.pipelined_weight(pipelines.reply_bytes(connection)),
     }
 }

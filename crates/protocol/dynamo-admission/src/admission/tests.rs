@@ -264,6 +264,28 @@ fn a_short_result_does_not_make_a_long_string_count_as_small() {
 }
 
 #[test]
+fn a_transaction_weighs_as_much_as_all_its_keys_and_leaves_their_own_sizes_alone() {
+    use dynamo_messages::{Commit, CommitOperation, Invalid, Snapshot};
+    let named = |key| ObjectName { key: Key::new(key).unwrap(), ..name() };
+    let snapshot = |last| Request::Snapshot(Snapshot::new(vec![name(), named(last)]));
+    let mut shell = Shell::new();
+    shell.admit(0, snapshot("refused"));
+    let (reason, detail) = (Invalid::ValueTooLarge, String::new());
+    shell.finish(0, 0, Reply::Failed(Failure::Invalid { reason, detail }));
+    assert_eq!(shell.admission.keys.size_of(&name()), 0);
+    shell.admit(0, get());
+    shell.finish(0, 0, absent());
+    shell.admission.keys.note_write(&named("large"), HALF);
+    let sizes = ["refused", "large", "small"].map(snapshot);
+    assert_eq!(sizes.map(|it| shell.admission.keys.size_of_read(&it)), [OBJECT_BYTES_MAX, HALF, 0]);
+
+    let checks = [name(), named("large")].map(|name| CommitOperation::new(name, None));
+    let commit = Request::Commit(Commit::new(checks.into(), RequestId(1)));
+    let waits = [1, 2, 3].map(|client| shell.admit(client, commit.clone()) == Verdict::Wait);
+    assert_eq!(waits, [false, false, true]);
+}
+
+#[test]
 fn a_get_beyond_the_bound_of_the_queue_is_refused_at_once() {
     let mut shell = Shell::new();
     shell.admission.keys.note_write(&name(), 2 * HALF);
