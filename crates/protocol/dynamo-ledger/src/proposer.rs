@@ -228,7 +228,11 @@ impl Proposer {
     #[must_use]
     pub fn has_room_for_removal(&self) -> bool {
         let versions = &self.entry().versions;
-        let writes = versions.chunk_by(|a, b| a.sibling().request == b.sibling().request);
+        // The versions of a commit are adjacent, and have the same digest.
+        let identity = |version: &Version| (version.sibling().request, version.sibling().digest);
+        let writes = versions.chunk_by(|a, b| {
+            !a.name.bucket.is_typed() && !b.name.bucket.is_typed() && identity(a) == identity(b)
+        });
         let sizes = || writes.clone().map(|write| write.iter().map(Version::bytes).sum::<usize>());
         // The last quarter is for tombstones.
         versions.len() < VERSIONS_MAX / 4 * 3

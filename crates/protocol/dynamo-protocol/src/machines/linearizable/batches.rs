@@ -232,8 +232,10 @@ impl Linearizable<'_> {
         let Some(origin) = origin else { return };
         self.base.counters.puts_stored += u64::from(result.has_written());
         let reply = result.into_reply(receipt);
-        self.base.counters.conditions_failed +=
-            u64::from(matches!(reply, Reply::ConditionFailed { .. }));
+        self.base.counters.conditions_failed += u64::from(matches!(
+            reply,
+            Reply::ConditionFailed { .. } | Reply::CommitRejected { .. }
+        ));
         self.answer(origin, reply);
     }
 

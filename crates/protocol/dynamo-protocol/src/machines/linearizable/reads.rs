@@ -20,6 +20,7 @@ use dynamo_types::{Instant, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::{Record, Sibling};
 
 use super::{Linearizable, Task};
+use crate::machines::checks::KeyRequest;
 use crate::machines::holder::OwnAnswer;
 
 /// The requests of one batch. So many make the cost of its round negligible.
@@ -119,16 +120,18 @@ impl Linearizable<'_> {
         let (mut batch, mut reads) = (Batch::default(), Vec::new());
         let own_until = self.base.now.monotonic + self.base.config.timing.stand_in_delay;
         while batch.requests.len() < REQUESTS_MAX
-            && reads.len() < READS_MAX
             && let Some(id) = self.home(partition).next_request()
         {
             let Some(Task::Queued(queued)) = self.state.tasks.get(id) else { continue };
             let operations = queued.request.operations();
-            if reads.len() + operations.len() > READS_MAX {
+            let retried = queued.identity.filter(|_| queued.request.is_retry).map(|it| it.request);
+            let may_read =
+                |it: &&KeyRequest| retried.is_some() || !batch.keys.contains_key(&it.name);
+            // A transaction's keys must all fit. Those that the batch already has need no further read.
+            if reads.len() + operations.iter().filter(may_read).count() > READS_MAX {
                 self.home(partition).requeue(Vec::from([id]));
                 break;
             }
-            let retried = queued.identity.filter(|_| queued.request.is_retry).map(|it| it.request);
             let unpublished = self.state.homes[&partition].unpublished();
             batch.requests.push_back(id);
             for operation in operations {

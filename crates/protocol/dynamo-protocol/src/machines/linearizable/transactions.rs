@@ -47,7 +47,7 @@ impl Linearizable<'_> {
         let failed = (0..).zip(&found).filter(|(_, (it, now))| !condition_holds(it, now.version()));
         let failed: Vec<u32> = failed.map(|(position, _)| position).collect();
         let result = if transaction.is_snapshot {
-            self.snapshot(&found)?
+            RequestResult::unchanged(self.snapshot(&found), None)
         } else if let Some(result) = self.repeat_commit(queued.identity, &found, batch)? {
             result
         } else if failed.is_empty() {
@@ -89,18 +89,19 @@ impl Linearizable<'_> {
         Ok(Ran::With(result))
     }
 
-    fn snapshot(&self, found: &[Found<'_>]) -> Result<RequestResult, Failure> {
+    /// Even a refusal shows the values' sizes, so it must wait for the round too.
+    fn snapshot(&self, found: &[Found<'_>]) -> Reply {
         let objects = found.iter().map(|(get, present)| self.object_reply(&get.name, present));
         let reply = Reply::Snapshot(objects.collect());
         let bytes = reply.value_bytes();
         if bytes <= SNAPSHOT_BYTES_MAX {
-            return Ok(RequestResult::unchanged(reply, None));
+            return reply;
         }
         let detail = format!(
             "a snapshot returns at most {SNAPSHOT_BYTES_MAX} bytes, and these values have {bytes}; \
              ask for fewer keys"
         );
-        Err(invalid(Invalid::ValueTooLarge, detail))
+        Reply::Failed(invalid(Invalid::ValueTooLarge, detail))
     }
 
     /// The result of a commit that an earlier attempt has applied, if any written key shows such an attempt.
