@@ -10,16 +10,12 @@
 //!
 //! A layout is the same if its plan or its partition configurations are. The coordinator may know only an
 //! outdated version of either, so a match decides just one page, and the cursor keeps its losses and its
-//! positions in the silent members' logs. It records the part that differs only once the members have confirmed
-//! the part that matches:
-//!
-//! - A move begins with a new plan, which a single member may know. So all members must confirm a plan.
-//! - A move needs the votes of a majority of its set, and a vote changes the voter's configuration. So a
-//!   majority of each set confirms the configurations. A member whose log is lost may have forgotten its
-//!   vote, and does not count.
+//! positions in the silent members' logs. It records the part that differs only once all members have confirmed
+//! the layout, because a move begins with a new plan, which a single member may know.
 //!
 //! The plan has one gap. A driver that has missed the latest plan may complete a move of an earlier one, which
-//! the others then undo. A cursor that reads no page in between takes the new epochs for those of a replaced disk.
+//! the others then undo. A cursor whose coordinators do not see the move takes the new epochs for those of a
+//! replaced disk.
 
 mod cursor;
 mod layout;
@@ -96,6 +92,14 @@ impl Roster {
     /// The members whose logs a complete page needs.
     pub fn needed(&self) -> impl Iterator<Item = &NodeId> {
         self.members.difference(&self.idle)
+    }
+
+    /// Whether these members include all but `tolerated` nodes of every replica set. No partition can then
+    /// have moved without their knowledge.
+    #[must_use]
+    pub fn has_majorities(&self, is_among: impl Fn(&NodeId) -> bool, tolerated: u8) -> bool {
+        let others = self.members.iter().filter(|node| !is_among(node)).copied().collect();
+        self.layout.as_ref().is_some_and(|it| it.most_in_one_set(&others) <= tolerated.into())
     }
 
     /// The nodes that are not removed, joining ones included.
@@ -300,10 +304,7 @@ impl Cursor {
         };
         let missing: BTreeSet<NodeId> = roster.members.iter().filter(is_missing).copied().collect();
         let missing_per_set = per_set(&missing, self.departed);
-        let has_majorities = missing_per_set <= usize::from(tolerated_now);
-        if let Some(confirmed) = layout
-            && (is_whole || has_majorities && self.relies_on_configurations(roster))
-        {
+        if let Some(confirmed) = layout.filter(|_| is_whole) {
             self.layout = Some(confirmed.id);
         }
         let missing = u32::try_from(missing.len() + usize::from(self.departed)).unwrap_or(u32::MAX);

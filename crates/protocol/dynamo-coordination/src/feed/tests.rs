@@ -168,7 +168,7 @@ fn losses_count_by_replica_set_only_under_the_cursors_layout() {
 }
 
 #[test]
-fn a_cursor_records_a_new_plan_or_new_epochs_only_after_enough_members_confirm_the_other() {
+fn a_cursor_records_a_new_plan_or_new_epochs_only_after_all_members_confirm_the_other() {
     let mut cursor = Cursor::now(7, &in_zones(0));
     missing_in(&mut cursor, &in_zones(0), &answers(&FOUR, |_, _| {}));
     let (replanned, renewed) = (in_zones_after(1, 0), in_zones_after(0, 1));
@@ -176,9 +176,8 @@ fn a_cursor_records_a_new_plan_or_new_epochs_only_after_enough_members_confirm_t
     assert_eq!(replanned.digest_for(&cursor), replanned.exact_digest());
     assert_ne!(replanned.exact_digest(), in_zones(1).exact_digest());
     for (roster, page, is_confirmed) in [
-        (&replanned, answers(&[1, 2], |_, _| {}), true),
-        (&replanned, answers(&[1, 3], |_, _| {}), false),
-        (&replanned, answers(&[1, 2, 3], |member, page| page.is_lost = member == 1), false),
+        (&replanned, answers(&FOUR, |member, page| page.is_lost = member == 3), true),
+        (&replanned, answers(&[1, 2, 3], |_, _| {}), false),
         (&renewed, answers(&FOUR, |member, page| page.is_lost = member == 3), true),
         (&renewed, answers(&[1, 2, 3], |_, _| {}), false),
     ] {

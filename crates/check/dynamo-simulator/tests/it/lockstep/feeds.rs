@@ -762,9 +762,10 @@ fn a_commit_and_a_cancel_that_move_nothing_keep_a_cursor_while_a_zone_is_down() 
     assert_eq!(awake.read(&mut script, node(4)), (BTreeSet::from_iter(keys("cancelled", 20)), 2));
     assert_eq!(asleep.read(&mut script, node(5)).0.len(), 40);
 
-    // The cursor has recorded the last plan, so it also survives the new epochs that new disks cause.
+    // Once all members have confirmed the last plan, the cursor also survives the new epochs that new disks cause.
     isolate_zone(&mut script, false);
     script.wait(10 * SECOND);
+    awake.read(&mut script, node(1));
     zone().into_iter().for_each(|host| wipe(&mut script, host));
     script.write(node(1), "last", "value", &[]);
     assert!(awake.read(&mut script, node(1)).0.contains("last"));

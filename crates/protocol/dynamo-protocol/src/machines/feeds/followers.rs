@@ -370,14 +370,18 @@ impl Feeds<'_> {
         }
         // A node that is partitioned from most members may have missed the transfers that the cursor knows.
         // It must not end the cursor, or make it forget its layout. Exactly half of the members, such as one of
-        // two sites, still serve pages, but do not end the cursor either.
-        let support = (2 * round.answers.len()).cmp(&round.roster.needed().count());
-        let may_be_outdated = cursor.contradicts(&round.roster) && support.is_le();
+        // two sites, still serve pages, but end the cursor only if they have a majority of every replica set.
+        let (tolerated, limit) = (self.registers.least_spare_replicas(), follower.request.limit);
+        let (roster, has_answered) = (&round.roster, |it: &NodeId| round.answers.contains_key(it));
+        let answered = roster.needed().filter(|node| has_answered(node)).count();
+        let support = (2 * answered).cmp(&roster.needed().count());
+        let may_be_outdated = cursor.contradicts(roster)
+            && support.is_le()
+            && !roster.has_majorities(has_answered, tolerated);
         if may_be_outdated && support.is_lt() {
             return self.reply(follower.client, Reply::Failed(OVERLOADED));
         }
         let (is_new, was_mended) = (cursor.is_new(), cursor.is_mended());
-        let (tolerated, limit) = (self.registers.least_spare_replicas(), follower.request.limit);
         let page =
             match cursor.advance_by_set(&round.roster, &round.answers, tolerated, limit as usize) {
                 Ok(page) => page,
