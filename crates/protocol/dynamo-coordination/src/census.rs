@@ -77,14 +77,17 @@ impl Census {
         let partitions = self.copies.len() as u128;
         let copies = self.copies.iter().map(|copies| u128::from(*copies)).sum::<u128>().max(1);
         // Divides by the mean number of copies. A value that only one replica has still shows.
-        let once = |sum: u64| {
+        // A grouped bucket may lie in only the partitions with the most copies, and its size must not be too high.
+        let most = self.copies.iter().copied().max().unwrap_or(0).max(1);
+        let once = |sum: u64, bucket: &Bucket| {
+            let copies = if bucket.is_grouped() { u128::from(most) * partitions } else { copies };
             let rounded = (u128::from(sum) * partitions + copies / 2) / copies;
             u64::try_from(rounded).unwrap_or(u64::MAX).max(sum.min(1))
         };
         let held = self.sums.into_values().filter(|sum| sum.keys > 0 || !sum.is_exact);
         let sizes = held.map(|sum| BucketSize {
-            keys: once(sum.keys),
-            bytes: once(sum.bytes),
+            keys: once(sum.keys, &sum.bucket),
+            bytes: once(sum.bytes, &sum.bucket),
             is_exact: sum.is_exact && is_even && sum.keys.is_multiple_of(fewest.into()),
             bucket: sum.bucket,
         });

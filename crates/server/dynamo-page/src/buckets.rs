@@ -45,7 +45,7 @@ fn table(sizes: &[BucketSize], more: bool) -> Html {
         let is_grouped = size.bucket.is_grouped();
         let qualifier = match (size.is_exact, is_grouped) {
             (true, _) => "",
-            (false, true) => "at least ",
+            (false, true) => "at least about ",
             (false, false) => "about ",
         };
         html!(
@@ -102,7 +102,7 @@ mod tests {
         let sizes = vec![BucketSize { bucket, keys: 7, bytes: 70, is_exact: false }];
         let page = section(&Buckets::Found { sizes, more: false }).0;
         let row = "<a href='?q=%2Bb/'>+b</a> <span class=quiet>grouped</span>\
-                   <td class=number>at least 7<td class=number>at least 70 B";
+                   <td class=number>at least about 7<td class=number>at least about 70 B";
         assert!(page.contains(row), "{page}");
     }
 }

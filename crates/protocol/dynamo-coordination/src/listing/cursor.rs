@@ -16,6 +16,8 @@ const TRIES_MAX: u32 = 1 << 16;
 const REPEATED_PART: u128 = 16;
 /// Group names to try for one place. One name in 65,536 fits, so the search almost never fails.
 const GROUP_TRIES_MAX: u32 = 1 << 20;
+/// The places of 256 groups. One key in 256 lies in such a span.
+const WIDE_SPAN: u128 = 1 << 120;
 
 /// A key whose position is after `after` and at most `reached`, and close to `reached`.
 pub(super) fn key_between(
@@ -27,9 +29,14 @@ pub(super) fn key_between(
         return None;
     }
     let search = |prefix: &str| search(bucket, prefix, after, reached);
-    let found = search("");
-    if found.is_some() || !bucket.is_grouped() {
-        return found;
+    if !bucket.is_grouped() {
+        return search("");
+    }
+    // Keys of arbitrary groups hit only a span that covers the places of many groups.
+    if reached.0 - after.map_or(0, |after| after.0) > WIDE_SPAN
+        && let Some(found) = search("")
+    {
+        return Some(found);
     }
     // A large group fills many pages within its 65,536th of the ring. Only a key of a group with the same
     // positions can land there. If the page has only just entered a group, the place before it serves.
