@@ -9,7 +9,6 @@ use std::time::Duration;
 use dynamo_client::{ClientConfig, Identity, Trust};
 use dynamo_config::settings::Settings;
 use dynamo_init::ClusterPlan;
-use dynamo_types::limits::GROUPED_PARTITIONS_MIN;
 use dynamo_types::{PartitionCount, Replication};
 use tempfile::TempDir;
 
@@ -34,8 +33,8 @@ pub(crate) fn cluster_plan(directory: &Path) -> ClusterPlan {
         directory: directory.to_owned(),
         nodes: 1,
         replication: Replication::new(1).expect("one replica is allowed"),
-        // The cluster never grows, and fewer partitions start faster. Grouped buckets need this many.
-        partition_count: PartitionCount::new(GROUPED_PARTITIONS_MIN).expect("a power of two"),
+        // The cluster never grows, and fewer partitions start faster.
+        partition_count: PartitionCount::new(16).expect("a power of two"),
         host: FREE_PORT.ip(),
         // Placeholders: the node advertises the ports that the system assigns.
         quic_base: 0,

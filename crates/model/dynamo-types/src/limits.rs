@@ -55,6 +55,3 @@ pub const TRANSACTION_KEYS_MAX: usize = 32;
 pub const COMMIT_BYTES_MAX: usize = LINEARIZABLE_VALUE_BYTES_MAX;
 /// Bytes of all values of a snapshot. It cannot have pages, so this bounds its reply.
 pub const SNAPSHOT_BYTES_MAX: usize = 4 << 20;
-/// The partitions that a cluster needs for grouped buckets. With fewer, a group would fill only a small
-/// part of one leaf of its hash tree, and anti-entropy could not split it finely enough.
-pub const GROUPED_PARTITIONS_MIN: u32 = 16;

@@ -241,7 +241,7 @@ impl<'a> Restore<'a> {
             };
         // Under other settings, its objects could lose their siblings. The other buckets can go on.
         let is_refused = matches!(error.downcast_ref(), Some(SettingsError::Invalid { .. }));
-        // A cluster of an older format, or with too few partitions, refuses even to describe a grouped bucket.
+        // A cluster of an older format refuses even to describe a grouped bucket.
         let is_unsupported = options.into.as_ref().unwrap_or(bucket).is_grouped()
             && matches!(error.downcast_ref(), Some(DescribeError::Invalid { .. }));
         if !is_refused && !is_unsupported {

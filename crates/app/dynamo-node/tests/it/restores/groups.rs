@@ -78,9 +78,7 @@ fn a_chain_of_grouped_buckets_restores_into_other_partition_counts_and_other_nam
         }
     }
 
-    let too_small = single_node(8);
-    assert_fails(try_dynamo(&too_small, ["restore", text(&root)]), "left out 4 buckets");
-    assert_eq!(values(&too_small, "flat"), saved[4]);
-    dynamo(&too_small, ["restore", text(&root), "--bucket", "+a", "--into", "a"]);
-    assert_eq!(values(&too_small, "a"), saved[0]);
+    let smallest = single_node(1);
+    dynamo(&smallest, ["restore", text(&root)]);
+    assert_eq!(BUCKETS.map(|name| values(&smallest, name)), saved);
 }

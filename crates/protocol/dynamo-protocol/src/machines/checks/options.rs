@@ -8,7 +8,6 @@ use dynamo_messages::{
     Attempt, Commit, EXTRAS_FROM, Failure, GROUPS_FROM, Invalid, LINEARIZABLE_FROM, Mutation,
     Options, RENEWALS_FROM, Request, RequestExtras, SCRIPTS_FROM, Snapshot, TYPES_FROM, Update,
 };
-use dynamo_types::limits::GROUPED_PARTITIONS_MIN;
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Profile, QuorumScope, Reconciliation};
 use dynamo_versioning::Content;
 
@@ -33,7 +32,7 @@ impl Checks<'_> {
             self.check_typed(request)?;
         }
         if request.bucket().is_some_and(Bucket::is_grouped) {
-            self.check_grouped()?;
+            self.membership.require(GROUPS_FROM, "a grouped bucket")?;
         }
         let extras = self.checked_extras(request, extras)?;
         if matches!(request, Request::Renew { .. }) {
@@ -88,19 +87,6 @@ impl Checks<'_> {
             }
             _ => Ok(()),
         }
-    }
-
-    fn check_grouped(&self) -> Result<(), Failure> {
-        self.membership.require(GROUPS_FROM, "a grouped bucket")?;
-        let count = self.registers.count().get();
-        if count >= GROUPED_PARTITIONS_MIN {
-            return Ok(());
-        }
-        let detail = format!(
-            "a grouped bucket needs at least {GROUPED_PARTITIONS_MIN} partitions, and this cluster has \
-             {count}; use a bucket without `+`, or restore a backup into a cluster with more partitions"
-        );
-        Err(invalid(Invalid::Option, detail))
     }
 
     fn check_typed(&self, request: &Request) -> Result<(), Failure> {

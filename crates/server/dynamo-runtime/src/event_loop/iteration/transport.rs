@@ -7,7 +7,6 @@ use dynamo_protocol::Event;
 use dynamo_service::quota::SMALL_BYTES_MAX;
 use dynamo_service::tenants;
 use dynamo_transport::{Event as TransportEvent, Link, LinkId, PeerIdentity, Role};
-use dynamo_types::limits::GROUPED_PARTITIONS_MIN;
 use dynamo_types::{Format, NodeId};
 
 use super::Iteration;
@@ -161,11 +160,7 @@ impl Iteration<'_> {
             return self.survey(|survey, shell| survey.request(shell, Viewer::Native(call)));
         }
         let client = links.client(link).expect("it has just sent a request");
-        let skips_groups = || {
-            !call.is_bulk()
-                && self.node.format() >= GROUPS_FROM
-                && self.node.read_sets().count() >= GROUPED_PARTITIONS_MIN as usize
-        };
+        let skips_groups = || !call.is_bulk() && self.node.format() >= GROUPS_FROM;
         older_clients::adapt_request(&mut request, client.format, skips_groups);
         let pipelined = call
             .is_pipelined_get(client)
