@@ -37,9 +37,9 @@ use pages::PageRead;
 const SCAN_ROWS_MAX: u32 = 4096;
 /// Bytes that one scan of a leaf may read.
 const SCAN_BYTES_MAX: u32 = 8 << 20;
-/// Scans in progress that may return a full page. The budget charges a scan only afterwards, so this bounds
-/// the overdraft, the memory of the pages, and how long their hashing delays requests.
-const LARGE_SCANS_MAX: usize = 4;
+/// The bytes that the scans in progress may return, for each kind of work. The budget charges a scan only
+/// afterwards, so this bounds the overdraft, the memory of the pages, and how long their hashing delays requests.
+const SCANNING_BYTES_MAX: u64 = 4 * SCAN_BYTES_MAX as u64;
 /// How often sessions that wait for the budget give a sign of life. Their peers wait for ten seconds.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -84,8 +84,8 @@ struct LeafScan {
     work: Work,
     /// The rows that are not read yet.
     range: (Bytes, Option<Bytes>),
-    /// Whether the partition has enough rows to fill a scan. Any leaf may hold all of them.
-    is_large: bool,
+    /// The most that one scan can return. Any leaf may hold all rows of its partition.
+    bytes_max: u64,
     items: Vec<LeafItem>,
     /// Only for a transfer, and while the leaf fits one scan.
     records: Option<LeafRecords>,
@@ -152,10 +152,13 @@ impl AntiEntropyState {
         [self.machine.poll_timeout(), self.wake_at, self.keep_alive_at].into_iter().flatten().min()
     }
 
-    fn is_disk_busy(&self) -> bool {
-        let large =
-            self.scans.values().filter(|scan| matches!(scan, Scan::Leaf(it) if it.is_large));
-        large.count() >= LARGE_SCANS_MAX
+    /// Whether this kind of work waits for its scans. The other kind goes on, so that neither can starve.
+    fn is_scanning(&self, work: Work) -> bool {
+        let bytes = self.scans.values().map(|scan| match scan {
+            Scan::Leaf(leaf) if leaf.work == work => leaf.bytes_max,
+            Scan::Leaf(_) | Scan::Page(_) => 0,
+        });
+        bytes.sum::<u64>() >= SCANNING_BYTES_MAX
     }
 
     pub(crate) fn check_invariants(&self) {
@@ -232,21 +235,19 @@ impl AntiEntropy<'_> {
             self.tell_repairs(AntiEntropyEvent::Budget(share));
         }
         // Sessions that wait behind scans are kept alive only while scans end, so that a hung disk times out.
-        let due =
-            (!self.state.is_disk_busy()).then(|| self.base.now.monotonic + KEEP_ALIVE_INTERVAL);
+        self.take_effects();
+        let may_advance = self.state.delayed.kinds().any(|work| !self.state.is_scanning(work));
+        let due = may_advance.then(|| self.base.now.monotonic + KEEP_ALIVE_INTERVAL);
         self.drive_repairs();
         let state = &mut *self.state;
-        let room_at = state.delayed.kinds().map(|work| self.base.next_repair_room(work)).min();
-        state.wake_at = room_at.filter(|_| !state.is_disk_busy());
-        state.keep_alive_at = room_at.and(state.keep_alive_at.or(due));
+        let unblocked = state.delayed.kinds().filter(|work| !state.is_scanning(*work));
+        state.wake_at = unblocked.map(|work| self.base.next_repair_room(work)).min();
+        state.keep_alive_at = state.delayed.kinds().next().and(state.keep_alive_at.or(due));
     }
 
     /// Carries out the effects of anti-entropy. Reads and stores wait until the budget has room.
     fn drive_repairs(&mut self) {
-        self.take_effects();
-        while !self.state.is_disk_busy()
-            && let Some((work, task)) = self.next_task()
-        {
+        while let Some((work, task)) = self.next_task() {
             match task {
                 Task::Leaf(leaf) => self.scan_leaf(leaf),
                 Task::Page(page) => self.read_page(&page),
@@ -261,8 +262,9 @@ impl AntiEntropy<'_> {
 
     /// The kinds of work alternate, so that neither takes all of a configured maximum rate.
     fn next_task(&mut self) -> Option<(Work, Task)> {
+        let unblocked = self.state.order.map(|it| (!self.state.is_scanning(it)).then_some(it));
         let AntiEntropyState { machine, delayed, order, .. } = self.state;
-        let mut with_room = order.iter().filter(|work| self.base.has_repair_room(**work));
+        let mut with_room = unblocked.iter().flatten().filter(|it| self.base.has_repair_room(**it));
         let (work, task) =
             with_room.find_map(|work| Some((*work, delayed.pop(*work, machine)?)))?;
         if order[0] == work {
@@ -417,10 +419,12 @@ impl AntiEntropy<'_> {
     fn read_leaf(&mut self, read: ReadId, partition: PartitionId, leaf: NodePath, work: Work) {
         let range = range_of(&leaf.positions(self.registers.count(), partition));
         let (rows, bytes) = self.base.replica.copies.counted(partition);
-        let is_large = rows > SCAN_ROWS_MAX.into() || bytes > SCAN_BYTES_MAX.into();
+        // Hashing a full page of small rows takes about as long as a page of large ones.
+        let page = u64::from(SCAN_BYTES_MAX);
+        let bytes_max = bytes.max(rows * (page / u64::from(SCAN_ROWS_MAX))).min(page);
         let records =
             (work == Work::Transfer).then(|| LeafRecords::new(self.revision_of(partition), leaf));
-        self.scan_leaf(LeafScan { read, work, range, is_large, items: Vec::new(), records });
+        self.scan_leaf(LeafScan { read, work, range, bytes_max, items: Vec::new(), records });
     }
 
     fn scan_leaf(&mut self, leaf: LeafScan) {

@@ -13,7 +13,7 @@ use super::event::LeafItem;
 use super::finding::{
     Effect, Event, FindingConfig, NameKey, Outcome, ScannedLeaf, Snapshot, differing,
 };
-use super::large_leaves::EqualParts;
+use super::large_leaves::{CostlyLeaves, EqualParts};
 use super::leaf_solver::{LeafSolver, Step};
 
 /// Tree nodes in one question for sums: the answer takes some 8 KiB.
@@ -198,10 +198,16 @@ impl Initiator {
         self.advance(now);
     }
 
-    /// Removes the leaves whose sums have changed since the opening, and leaves them to a later session.
-    pub(super) fn postpone_changing(&mut self, leaves: &mut Vec<NodePath>, present: &SumTree) {
-        let changing =
-            leaves.extract_if(.., |leaf| present.sum(*leaf) != self.mine.tree.sum(*leaf));
+    /// Removes the resting leaves whose sums have changed since the opening, and leaves them to a later session.
+    pub(super) fn postpone_changing(
+        &mut self,
+        leaves: &mut Vec<NodePath>,
+        resting: CostlyLeaves,
+        present: &SumTree,
+    ) {
+        let changing = leaves.extract_if(.., |leaf| {
+            resting.contains(*leaf) && present.sum(*leaf) != self.mine.tree.sum(*leaf)
+        });
         self.outcome.postponed += u32::try_from(changing.count()).expect("at most 65,536 leaves");
     }
 

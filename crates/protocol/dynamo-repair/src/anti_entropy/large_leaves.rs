@@ -37,6 +37,29 @@ impl EqualParts {
     }
 }
 
+/// The leaves whose scans have earned a rest. The set has one bit for each 64th of a partition, whatever the
+/// depth of a tree. It can therefore contain a neighbour, whose scan then waits too while it keeps changing.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct CostlyLeaves(u64);
+
+impl CostlyLeaves {
+    pub(super) fn contains(self, leaf: NodePath) -> bool {
+        self.0 & Self::bits(leaf) != 0
+    }
+
+    pub(super) fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
+    fn bits(leaf: NodePath) -> u64 {
+        match leaf.depth() {
+            0 => u64::MAX,
+            1 => 0b1111 << (4 * leaf.index()),
+            _ => 1 << (leaf.ancestor(2).index() / 4),
+        }
+    }
+}
+
 /// The rows that one session has read in each leaf of this node's tree.
 #[derive(Debug)]
 pub(super) struct ScanCost {
@@ -53,13 +76,36 @@ impl ScanCost {
         *self.rows.entry(part.ancestor(self.depth)).or_default() += rows as u64;
     }
 
-    /// How long later sessions should leave out the leaves that keep changing. Each leaf is rounded down
+    /// How long later sessions should leave out which leaves, if they keep changing. Each leaf is rounded down
     /// separately, so leaves of the usual size cause no rest, however many were scanned.
-    pub(super) fn rest(&self, config: &AntiEntropyConfig, copy: PartitionState<'_>) -> Duration {
+    pub(super) fn rest(
+        &self,
+        config: &AntiEntropyConfig,
+        copy: PartitionState<'_>,
+    ) -> (Duration, CostlyLeaves) {
         let weight = (copy.bytes / copy.records.max(1)).max(ROW_BYTES);
         let per_interval = config.hot_rows_per_interval.max(1).saturating_mul(ROW_BYTES);
-        let of_leaves = self.rows.values().map(|rows| rows.saturating_mul(weight) / per_interval);
-        let intervals = of_leaves.fold(0, u64::saturating_add).min(REST_INTERVALS_MAX);
-        config.interval.saturating_mul(u32::try_from(intervals).expect("at most 60"))
+        let (mut intervals, mut leaves) = (0_u64, CostlyLeaves::default());
+        for (leaf, rows) in &self.rows {
+            let earned = rows.saturating_mul(weight) / per_interval;
+            intervals = intervals.saturating_add(earned).min(REST_INTERVALS_MAX);
+            leaves.0 |= if earned > 0 { CostlyLeaves::bits(*leaf) } else { 0 };
+        }
+        (config.interval.saturating_mul(u32::try_from(intervals).expect("at most 60")), leaves)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_costly_leaf_is_found_at_every_depth_and_distant_leaves_are_not() {
+        let leaf = NodePath::new(3, 0xa57).unwrap();
+        let costly = CostlyLeaves(CostlyLeaves::bits(leaf));
+        assert!((0..=3).all(|depth| costly.contains(leaf.ancestor(depth))));
+        for (depth, index) in [(1, 0xb), (2, 0xa8), (3, 0x057)] {
+            assert!(!costly.contains(NodePath::new(depth, index).unwrap()));
+        }
     }
 }

@@ -7,6 +7,7 @@ use core::ops::Range;
 
 use dynamo_types::{Instant, NodeId, PartitionId};
 
+use super::large_leaves::CostlyLeaves;
 use super::session::SessionKey;
 
 /// All peers. Memory is bounded by the number of pairs of peer and shared partition: some 100 bytes
@@ -78,6 +79,8 @@ pub(super) struct Link {
     pub(super) setbacks: u8,
     /// Until when sessions leave out the leaves that keep changing, because their last scan was expensive.
     pub(super) rests_until: Option<Instant>,
+    /// The leaves to which the rest applies.
+    pub(super) costly_leaves: CostlyLeaves,
     /// When the next session about it is due.
     due: Option<Instant>,
     /// The session about it that is under way.
@@ -85,10 +88,10 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Whether a rest lasts, and neither node is known to need a comparison.
-    pub(super) fn may_rest(&self, now: Instant) -> bool {
+    /// The leaves that rest now, unless either node is known to need a comparison.
+    pub(super) fn resting_leaves(&self, now: Instant) -> Option<CostlyLeaves> {
         let is_needed = self.verified.is_none() || self.is_uncompared || self.missed_at.is_some();
-        !is_needed && Some(now) < self.rests_until
+        (!is_needed && Some(now) < self.rests_until).then_some(self.costly_leaves)
     }
 }
 
@@ -197,10 +200,12 @@ impl Peers {
         &mut self,
         node: NodeId,
         partition: PartitionId,
-        rest: Range<Instant>,
+        (rest, leaves): (Range<Instant>, CostlyLeaves),
         is_complete: bool,
     ) {
         self.change(node, partition, |link| {
+            let earlier = link.resting_leaves(rest.start).unwrap_or_default();
+            link.costly_leaves = earlier.union(leaves);
             if is_complete || link.rests_until <= Some(rest.start) {
                 link.rests_until = link.rests_until.max(Some(rest.end));
             }

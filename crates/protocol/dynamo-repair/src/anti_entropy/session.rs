@@ -20,7 +20,7 @@ use super::event::{LeafItem, Partitions};
 use super::exchange::{Exchange, ExchangeEffect};
 use super::finding::{Effect, Event, FindingConfig, Outcome, Snapshot};
 use super::initiator::Initiator;
-use super::large_leaves::ScanCost;
+use super::large_leaves::{CostlyLeaves, ScanCost};
 use super::peers::Cause;
 use super::push::Page;
 use super::responder::Responder;
@@ -52,8 +52,8 @@ pub(super) struct Session {
     pub(super) sent_at: Instant,
     /// Whether this node's disk has refused one of its records for lack of space.
     pub(super) is_disk_full: bool,
-    /// Whether it leaves out the leaves that keep changing. Only an initiator decides this.
-    pub(super) rests: bool,
+    /// The leaves that it leaves out if they keep changing. Only an initiator decides this.
+    pub(super) resting: CostlyLeaves,
     pub(super) scan_cost: ScanCost,
     /// Our clock in the snapshot; `None` if the copy is incomplete.
     ours: Option<Arc<DotClock>>,
@@ -207,7 +207,7 @@ impl Session {
             began: now,
             sent_at: now,
             is_disk_full: false,
-            rests: false,
+            resting: CostlyLeaves::default(),
             scan_cost: ScanCost::new(mine.tree.depth()),
             exchange: Exchange::new(mine.clock.is_none(), mine.sides),
             ours: mine.clock.clone(),
@@ -313,9 +313,7 @@ impl Session {
                 (CatchUpAction::Scan { mut leaves }, Role::Initiator(initiator)) => {
                     let verified = initiator.differing_leaves() - leaves.len();
                     self.effects.push_back(SessionEffect::CaughtUp(verified));
-                    if self.rests {
-                        initiator.postpone_changing(&mut leaves, copy.tree);
-                    }
+                    initiator.postpone_changing(&mut leaves, self.resting, copy.tree);
                     initiator.resume(now, leaves);
                 }
                 // Only an initiator compares.

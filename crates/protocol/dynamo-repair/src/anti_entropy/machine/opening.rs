@@ -119,9 +119,11 @@ impl AntiEntropy {
         }
         let abilities = self.abilities.get(&node).copied().unwrap_or_default();
         let mut session = Session::open(local.now, config, leaves, key, mine, abilities);
-        session.rests = cause == Cause::Repair
-            && !state.incomplete
-            && self.peers.link(node, partition).is_some_and(|link| link.may_rest(local.now));
+        let link = self
+            .peers
+            .link(node, partition)
+            .filter(|_| cause == Cause::Repair && !state.incomplete);
+        session.resting = link.and_then(|link| link.resting_leaves(local.now)).unwrap_or_default();
         session.resume_fill(self.filled_until.get(&partition).copied());
         self.add(key, cause, session);
         self.carry_out(local, key);

@@ -206,9 +206,14 @@ impl AntiEntropy {
         self.counters.leaves_postponed += u64::from(outcome.postponed);
         let rest =
             local.partitions.state(partition).map(|it| session.scan_cost.rest(&self.config, it));
-        if let Some(rest) = rest.filter(|rest| !rest.is_zero()) {
+        if let Some((rest, leaves)) = rest.filter(|(rest, _)| !rest.is_zero()) {
             let is_complete = matches!(ending, Ending::Complete(_));
-            self.peers.rest(key.peer, partition, session.began..local.now + rest, is_complete);
+            self.peers.rest(
+                key.peer,
+                partition,
+                (session.began..local.now + rest, leaves),
+                is_complete,
+            );
         }
         let recovers = local.is_incomplete(partition);
         let retry = local.now + self.config.retry + self.random_up_to(self.config.retry);
