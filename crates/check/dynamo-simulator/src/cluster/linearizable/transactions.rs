@@ -42,7 +42,9 @@ impl Cluster {
         let resent = state.transactions.get(attempt).and_then(|(_, request, answer)| {
             let Request::Commit(mut commit) = request.clone() else { return None };
             let is_unknown = answer.as_ref().is_none_or(|(_, answer)| is_unknown(answer));
-            runs_again = is_unknown && planted(PlantedBug::UnknownCommitRunsAgain);
+            if planted(PlantedBug::UnknownCommitRunsAgain) {
+                runs_again = is_unknown;
+            }
             commit.retry = true;
             let wants =
                 commit.is_safe_to_resend() && random.chance(if is_unknown { 700 } else { 70 });
