@@ -65,6 +65,7 @@ impl Source {
             None => None,
         };
         let (bucket, path) = bucket.zip(file).context("name the bucket and the file")?;
+        let reader = reader.map(|reader| reader.for_bucket(&bucket));
         let Ok(path) = dynamo_text::local_path_or_stream(path) else {
             bail!(
                 "cannot read a URL as a file; pipe the file in and name `-`, or put --from before \

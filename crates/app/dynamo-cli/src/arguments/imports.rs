@@ -43,7 +43,7 @@ pub struct SourceArguments {
     #[arg(long, value_name = "FORMAT|URL", ignore_case = true, value_parser = OriginParser)]
     pub from: Option<Origin>,
     /// The column or field that holds the key; `_id` by default for mongodb. Repeat the option
-    /// for a compound key, whose parts are joined by `:`.
+    /// for a compound key, whose parts are joined by `:`, or by `/` in a grouped bucket.
     #[arg(long, value_name = "FIELD", requires = "from")]
     pub key: Vec<String>,
     /// How a table is written.

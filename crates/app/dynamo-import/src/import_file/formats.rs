@@ -12,14 +12,12 @@ use std::io::{BufRead, Read};
 
 use anyhow::{Context as _, ensure};
 use dynamo_bulk::ndjson::Value;
-use dynamo_client::Key;
+use dynamo_client::{Bucket, Key};
 use dynamo_types::limits::VALUE_BYTES_CEILING;
 
 use super::records::Records;
 use super::{Entry, Object, text};
 
-/// Stands between the fields of a compound key.
-const KEY_SEPARATOR: &str = ":";
 /// Bytes at the start of a record in which [`suggestion`] looks for a format's own fields.
 const SAMPLE_BYTES_MAX: usize = 4096;
 /// Names of fields that a message lists, and the characters of each.
@@ -49,6 +47,8 @@ pub enum Format {
 pub struct Reader {
     format: Format,
     key_fields: Vec<String>,
+    /// Stands between the fields of a compound key.
+    key_separator: u8,
     dialect: Dialect,
 }
 
@@ -68,7 +68,7 @@ pub struct Dialect {
 
 /// What a row or a document becomes.
 struct Record {
-    key: Vec<u8>,
+    key_parts: Vec<Vec<u8>>,
     value: Vec<u8>,
     content_type: &'static str,
 }
@@ -89,7 +89,13 @@ impl Reader {
         if format == Format::Mongodb && key_fields.is_empty() {
             key_fields.push("_id".to_owned());
         }
-        Ok(Self { format, key_fields, dialect: Dialect::default() })
+        Ok(Self { format, key_fields, key_separator: b':', dialect: Dialect::default() })
+    }
+
+    /// Makes the first field of a compound key its group, if the bucket is grouped.
+    #[must_use]
+    pub fn for_bucket(self, bucket: &Bucket) -> Self {
+        Self { key_separator: if bucket.is_grouped() { b'/' } else { b':' }, ..self }
     }
 
     /// Reads tables in this way.
@@ -109,7 +115,7 @@ impl Reader {
     ) -> anyhow::Result<Vec<String>> {
         let (text, keys) = (text::open(file)?, &self.key_fields[..]);
         let take: Take<'_> = &mut |line, record| {
-            take(match record.and_then(|record| record.into_object(line)) {
+            take(match record.and_then(|record| record.into_object(line, self.key_separator)) {
                 Ok(object) => Entry::Object(object),
                 Err(error) => Entry::Bad(format!("line {line}: {error:#}")),
             })
@@ -128,8 +134,9 @@ impl Reader {
 }
 
 impl Record {
-    fn into_object(self, line: u64) -> anyhow::Result<Object> {
-        let Self { key, value, content_type } = self;
+    fn into_object(self, line: u64, key_separator: u8) -> anyhow::Result<Object> {
+        let Self { key_parts, value, content_type } = self;
+        let key = key_parts.join(&key_separator);
         ensure_fits(value.len())?;
         let value = Value { bytes: value.into(), content_type: content_type.into() };
         Ok(Object { line, key: Key::new(key).context("unusable key")?, values: vec![value] })
@@ -190,4 +197,29 @@ fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let mut shown: Vec<String> = names.by_ref().take(NAMES_SHOWN_MAX).collect();
     shown.extend(names.next().map(|_| "…".to_owned()));
     if shown.is_empty() { "none".to_owned() } else { shown.join(", ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_field_of_a_compound_key_is_its_group_in_a_grouped_bucket() {
+        let files =
+            [(Format::Csv, "who,n\nalice,17\n"), (Format::Json, r#"{"who":"alice","n":17}"#)];
+        for (format, file) in files {
+            for (bucket, expected) in [("a", "alice:17"), (":+a", "alice/17")] {
+                let reader = Reader::new(format, vec!["who".into(), "n".into()]).unwrap();
+                let mut keys = Vec::new();
+                let take = |entry| {
+                    let Entry::Object(object) = entry else { panic!("an unusable record") };
+                    keys.push(object.key.to_string());
+                    Ok(())
+                };
+                let reader = reader.for_bucket(&Bucket::parse(bucket).unwrap());
+                reader.read(file.as_bytes(), take).unwrap();
+                assert_eq!(keys, [expected]);
+            }
+        }
+    }
 }

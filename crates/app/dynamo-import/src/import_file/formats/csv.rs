@@ -12,7 +12,7 @@ use dynamo_bulk::ndjson::JSON;
 
 use super::csv_doubts::Doubts;
 use super::csv_rows::{Cell, Row, Rows, width};
-use super::{Dialect, KEY_SEPARATOR, Record, Take, listed};
+use super::{Dialect, Record, Take, listed};
 
 pub(super) const SEPARATORS: [u8; 4] = *b",;\t|";
 /// The header is among this many rows and bytes at the start. No title is as long.
@@ -209,7 +209,7 @@ impl Header {
                 char::from(self.separator),
             );
         }
-        let mut key = Vec::new();
+        let mut key_parts = Vec::new();
         for &column in &self.key_columns {
             let (name, cell) = (&self.names[column], &cells[column]);
             ensure!(
@@ -222,12 +222,11 @@ impl Header {
                  put the key in quotes if it is right",
                 cell.text
             );
-            key.push(cell.content());
+            key_parts.push(cell.content().into());
         }
         let values = cells.iter().map(|cell| (!cell.is_null).then(|| cell.content()));
         let row: BTreeMap<&String, Option<&str>> = self.names.iter().zip(values).collect();
-        let (key, value) = (key.join(KEY_SEPARATOR).into(), serde_json::to_vec(&row)?);
-        Ok(Record { key, value, content_type: JSON })
+        Ok(Record { key_parts, value: serde_json::to_vec(&row)?, content_type: JSON })
     }
 }
 

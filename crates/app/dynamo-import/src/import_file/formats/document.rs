@@ -11,7 +11,7 @@ use dynamo_bulk::ndjson::JSON;
 use serde::de::{self, Deserializer as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{KEY_SEPARATOR, Record, ensure_fits, listed};
+use super::{Record, ensure_fits, listed};
 use crate::import_file::records::RECORD_BYTES_MAX;
 use crate::import_file::shortened;
 
@@ -164,8 +164,9 @@ pub(super) fn keyed(document: String, key_fields: &[String], keys: Keys) -> anyh
         ensure!(!text.is_empty(), "the key `{name}` is empty");
         Ok(text)
     };
-    let parts: Vec<String> = key_fields.iter().map(part).collect::<anyhow::Result<_>>()?;
-    Ok(Record { key: parts.join(KEY_SEPARATOR).into(), value: document.into(), content_type: JSON })
+    let parts = key_fields.iter().map(|field| part(field).map(String::into_bytes));
+    let key_parts = parts.collect::<anyhow::Result<_>>()?;
+    Ok(Record { key_parts, value: document.into(), content_type: JSON })
 }
 
 /// Writes a whole number such as `7.0` or `1.5E+06` as an integer, as long as a double holds it exactly.

@@ -92,5 +92,5 @@ fn decode(fields: &Fields<'_>, name: &str) -> anyhow::Result<Vec<u8>> {
 
 fn record(key: Vec<u8>, value: Vec<u8>) -> Record {
     let is_text = str::from_utf8(&value).is_ok() && !value.contains(&0);
-    Record { key, value, content_type: if is_text { TEXT } else { BINARY } }
+    Record { key_parts: vec![key], value, content_type: if is_text { TEXT } else { BINARY } }
 }
