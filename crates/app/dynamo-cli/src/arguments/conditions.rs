@@ -1,7 +1,7 @@
 //! The options that make a write conditional.
 
 use clap::Args;
-use dynamo_client::{Condition, Version};
+use dynamo_client::{Condition, ParseVersionError, Version};
 
 /// At most one condition.
 #[derive(Debug, Args, Clone, Copy, Default)]
@@ -15,7 +15,7 @@ pub struct ConditionArguments {
     #[arg(long)]
     pub if_present: bool,
     /// Applies the write only if the key's value has this version. `get` and `put` print versions.
-    #[arg(long, value_name = "VERSION")]
+    #[arg(long, value_name = "VERSION", value_parser = version)]
     pub if_version: Option<Version>,
 }
 
@@ -25,4 +25,9 @@ impl ConditionArguments {
             .or(self.if_absent.then_some(Condition::Absent))
             .or(self.if_present.then_some(Condition::Present))
     }
+}
+
+/// Also accepts an ETag with its quotes, as `commit` prints it.
+fn version(text: &str) -> Result<Version, ParseVersionError> {
+    text.strip_prefix('"').and_then(|it| it.strip_suffix('"')).unwrap_or(text).parse()
 }

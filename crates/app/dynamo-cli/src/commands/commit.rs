@@ -88,7 +88,14 @@ fn parse(source: impl Read) -> anyhow::Result<Vec<CommitEntry>> {
     operations.into_iter().enumerate().map(decode).collect()
 }
 
-fn entry(operation: OperationBody) -> anyhow::Result<CommitEntry> {
+fn entry(mut operation: OperationBody) -> anyhow::Result<CommitEntry> {
+    let (OperationBody::Put { if_match, .. }
+    | OperationBody::Delete { if_match, .. }
+    | OperationBody::Check { if_match, .. }) = &mut operation;
+    // `get` and `put` print versions without the quotes of an ETag.
+    if let Some(version) = if_match.as_mut().filter(|it| !it.starts_with('"')) {
+        *version = format!("\"{version}\"");
+    }
     let operation = operation.decode().map_err(|why| anyhow!(why))?;
     let key = Key::new(operation.key)?;
     let entry = match operation.content {

@@ -34,6 +34,13 @@ fn a_commit_prints_its_etags_or_the_positions_of_its_failed_conditions() {
         ]
     );
 
+    // Versions and ETags differ only in their quotes, and each command accepts both.
+    let check =
+        json!({"op": "check", "key": "g/a", "if_match": etag(":+b", "g/a").trim_matches('"')});
+    let input = json!({"operations": [check]}).to_string();
+    assert!(store.dynamo_with_input(&["commit", ":+b", "-"], input.as_bytes()).status.success());
+    store.must(&["delete", ":+b", "g/a", "--if-version", &etag(":+b", "g/a")]);
+
     store.forget_outcomes();
     assert_says(&store.dynamo(&["commit", ":+c", argument(&path)]), 1, "may still take effect");
 }
