@@ -8,7 +8,8 @@ use dynamo_messages::Precondition;
 use dynamo_types::limits::CONTENT_TYPE_BYTES_MAX;
 use dynamo_types::{Bytes, Expiry};
 use dynamo_versioning::Content;
-use serde::{Deserialize, Serialize};
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 use crate::typed::{BytesBody, PresenceBody, expiry};
@@ -50,24 +51,30 @@ pub enum OperationBody {
         #[schema(minimum = 1)]
         expiry_ms: Option<u64>,
         expires_at: Option<String>,
+        #[schema(min_length = 1)]
         context: Option<String>,
-        #[schema(pattern = "^\"[1-9][0-9]{0,18}-[0-9a-f]{16}\"$")]
+        #[serde(default, deserialize_with = "etag")]
+        #[schema(nullable = false, pattern = "^\"[1-9][0-9]{0,18}-[0-9a-f]{16}\"$")]
         if_match: Option<String>,
         only_if: Option<PresenceBody>,
     },
     /// Deletes the key. Without a context, the node first reads the key, and deletes what it finds.
     Delete {
         key: BytesBody,
+        #[schema(min_length = 1)]
         context: Option<String>,
-        #[schema(pattern = "^\"[1-9][0-9]{0,18}-[0-9a-f]{16}\"$")]
+        #[serde(default, deserialize_with = "etag")]
+        #[schema(nullable = false, pattern = "^\"[1-9][0-9]{0,18}-[0-9a-f]{16}\"$")]
         if_match: Option<String>,
         only_if: Option<PresenceBody>,
     },
     /// Only in a commit: leaves the key unchanged, and needs `if_match`, `only_if` or `context`.
     Check {
         key: BytesBody,
+        #[schema(min_length = 1)]
         context: Option<String>,
-        #[schema(pattern = "^\"[1-9][0-9]{0,18}-[0-9a-f]{16}\"$")]
+        #[serde(default, deserialize_with = "etag")]
+        #[schema(nullable = false, pattern = "^\"[1-9][0-9]{0,18}-[0-9a-f]{16}\"$")]
         if_match: Option<String>,
         only_if: Option<PresenceBody>,
     },
@@ -119,9 +126,20 @@ impl OperationBody {
             Self::Delete { key, context, .. } => (key, context, Some(Content::Tombstone), None),
             Self::Check { key, context, .. } => (key, context, None, None),
         };
+        // Ignoring it would drop the condition that the caller intends.
+        if context.as_ref().is_some_and(|it| it.trim_matches([',', ' ', '\t']).is_empty()) {
+            return Err("`context` is empty; send one from a read, or use `if_match`".to_owned());
+        }
         let contexts = context.unwrap_or_default();
         Ok(Operation { key: key.decode()?, content, contexts, expiry, condition })
     }
+}
+
+/// An absent key has no ETag. A client that passes that on as `null` must not write unconditionally.
+fn etag<'de, D: Deserializer<'de>>(json: D) -> Result<Option<String>, D::Error> {
+    let advice =
+        r#"`if_match` is null; for an absent key use "only_if": "absent", or leave it out"#;
+    Option::deserialize(json)?.ok_or_else(|| D::Error::custom(advice)).map(Some)
 }
 
 fn condition(
@@ -153,4 +171,25 @@ fn content(base64: &str, content_type: Option<String>) -> Result<Content, String
     let bytes = STANDARD.decode(base64);
     let bytes = bytes.map_err(|error| format!("`value` is not standard base64: {error}"))?;
     Ok(Content::Value { bytes: bytes.into(), content_type: content_type.into() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::short_errors::from_str;
+
+    #[test]
+    fn an_operation_that_has_lost_its_condition_or_its_name_is_refused() {
+        let decode = |json| from_str::<OperationBody>(json).and_then(OperationBody::decode);
+        assert!(decode(r#"{"op": "delete", "key": "a", "context": null}"#).is_ok());
+        for (json, advice) in [
+            (r#"{"op": "delete", "key": "a", "if_match": null}"#, "`if_match` is null"),
+            (r#"{"op": "delete", "key": "a", "context": ""}"#, "`context` is empty"),
+            (r#"{"op": "delete", "key": "a", "context": " ,"}"#, "`context` is empty"),
+            (r#"{"op": 1, "key": "a"}"#, "invalid type: integer"),
+        ] {
+            let error = decode(json).unwrap_err();
+            assert!(error.contains(advice), "{json}: {error}");
+        }
+    }
 }

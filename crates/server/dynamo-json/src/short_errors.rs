@@ -118,9 +118,14 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Adapter<D> {
         self.0.deserialize_enum(name, variants, visitor).map_err(ShortError::custom)
     }
 
+    /// Without this hint, serde would take a number for the index of a variant or a field.
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ShortError> {
+        self.0.deserialize_identifier(Adapter(visitor)).map_err(ShortError::custom)
+    }
+
     serde::forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
-        unit_struct seq tuple tuple_struct map struct identifier ignored_any
+        unit_struct seq tuple tuple_struct map struct ignored_any
     }
 }
 

@@ -79,6 +79,8 @@ def _fault(fields: dict[str, Any]) -> str | None:
         return "its ttl must be above 0 and below 2**64 milliseconds"
     if "if_match" in fields and not ETAG.fullmatch(fields["if_match"]):
         return "its only_if must have an ETag from a read or write"
+    if fields.get("context") == "":
+        return "its context is empty, as after a commit or a renewal; pass that version as only_if instead"
     contexts = fields.get("context", "").split(",")
     if len(contexts) > CONTEXTS_MAX or not all(it.isascii() and len(it) <= CONTEXT_BYTES_MAX for it in contexts):
         return "its context must come from a read or write"

@@ -87,7 +87,7 @@ class Batches(unittest.TestCase):
 
     def test_a_bad_option_is_rejected_with_its_key(self) -> None:
         entries = [Put("k", "v", ttl=ttl) for ttl in (0, -1, 1e17)]
-        entries += [Put("k", "v", context=context) for context in ("é", "c" * 4097, "c," * 16 + "c")]
+        entries += [Put("k", "v", context=context) for context in ("", "é", "c" * 4097, "c," * 16 + "c")]
         for entry in [*entries, Put("k", "v", only_if=Version("", "1-a"))]:
             with self.assertRaisesRegex(ValueError, "entry 'k' is invalid"):
                 self.db.bucket(":b", TEXT).put_many([Put("a", "v"), entry])

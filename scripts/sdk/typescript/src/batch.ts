@@ -91,6 +91,9 @@ function faultOf(fields: Record<string, unknown>): string | undefined {
   if (if_match && !ETAG.test(String(if_match))) {
     return "its onlyIf must have an ETag from a read or write";
   }
+  if (context === "") {
+    return "its context is empty, as after a commit or a renewal; pass that version as onlyIf instead";
+  }
   const contexts = String(context ?? "").split(",");
   const isValid = contexts.length <= CONTEXTS_MAX && contexts.every((it) => CONTEXT.test(it));
   return isValid ? undefined : "its context must come from a read or write";

@@ -455,6 +455,10 @@ function conditional<T>(writes: Writes<T>, read: Map<string, Version>): CommitOp
       throw new TypeError('each write must be [key, value], or have the op "put" or "delete"');
     }
     const key = normalize(write.key);
+    const value: unknown = isPair ? it[1] : undefined;
+    if (isRecord(value) && value.key === key && (value.op === "put" || value.op === "delete")) {
+      throw new TypeError(`the value of ${key} is an operation; return those in an array`);
+    }
     if (write.onlyIf !== undefined || write.context !== undefined) {
       throw new TypeError(`the write of ${key} must have no onlyIf or context; transact sets them`);
     }

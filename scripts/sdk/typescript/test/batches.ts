@@ -97,7 +97,8 @@ test("a bad entry is rejected before anything is sent", async () => {
 test("a bad option is rejected with its key", async () => {
   const { bucket, requests } = scripted([], ":b");
   const ttls = [0, -1, 1e20].map((ttlMs) => ({ ttlMs }));
-  const contexts = ["é", "c".repeat(4097), `${"c,".repeat(16)}c`].map((context) => ({ context }));
+  const texts = ["", "é", "c".repeat(4097), `${"c,".repeat(16)}c`];
+  const contexts = texts.map((context) => ({ context }));
   for (const options of [...ttls, ...contexts, { onlyIf: { etag: "1-a" } }]) {
     await rejects(
       bucket.putMany([

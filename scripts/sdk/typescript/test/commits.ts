@@ -114,6 +114,7 @@ test("a function that fails or writes nothing commits nothing", async () => {
     "no onlyIf": [{ op: "put", key: "g/a", value: 2, onlyIf: "absent" }],
     "unknown option ttl": [{ op: "put", key: "g/a", value: 2, ttl: 5 }],
     "add it to the keys": [{ op: "delete", key: "g/unread" }],
+    "return those in an array": { "g/a": { op: "delete", key: "g/a" } },
   })) {
     await rejects(
       bucket.transact(["g/a"], () => result as never),

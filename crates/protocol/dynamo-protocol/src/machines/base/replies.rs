@@ -169,7 +169,7 @@ pub(crate) fn enough(reachable: usize, needed: u8) -> Result<(), Failure> {
 }
 
 pub(crate) fn request_id_reused() -> Failure {
-    let detail = "this request id was used for another put of this key".into();
+    let detail = "this request id was used for a different write of the same key".into();
     invalid(Invalid::RequestIdReused, detail)
 }
 
