@@ -215,10 +215,16 @@ impl Proposer {
     /// can be freed.
     #[must_use]
     pub fn has_room_for(&self, content: &Content) -> bool {
-        let versions = &self.entry().versions;
         if *content == Content::Tombstone {
-            return versions.len() < VERSIONS_MAX;
+            return self.entry().versions.len() < VERSIONS_MAX;
         }
+        self.has_room_for_value()
+    }
+
+    /// Whether the entry takes a version without using the room that it keeps for tombstones.
+    #[must_use]
+    pub fn has_room_for_value(&self) -> bool {
+        let versions = &self.entry().versions;
         versions.len() < VALUES_MAX
             && versions.iter().map(Version::bytes).sum::<usize>() < ENTRY_BYTES
     }

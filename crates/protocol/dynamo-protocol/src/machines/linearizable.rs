@@ -70,6 +70,8 @@ pub(crate) struct LinearizableState {
     ready: BTreeSet<PartitionId>,
     /// Bounded by the queues of the homes, and by `NodeConfig::requests_max`.
     tasks: Table<Task>,
+    /// Which home has last served a relayed request of each partition, and when.
+    served: BTreeMap<PartitionId, (NodeId, Instant)>,
     full_disks: FullDisks,
     /// When the replica may again name the expired keys of all partitions.
     heeds_all_at: Instant,
@@ -112,6 +114,7 @@ impl LinearizableState {
             homes: BTreeMap::new(),
             ready: BTreeSet::new(),
             tasks: Table::new(Owner::Linearizable),
+            served: BTreeMap::new(),
             full_disks: FullDisks::default(),
             heeds_all_at: Instant::ZERO,
         }

@@ -6,6 +6,7 @@
 //! A history returns a broken promise as its [`Verdict`], and panics if its situation does not occur.
 //! So a planted bug counts as caught only if it breaks a promise.
 
+mod backlogs;
 mod buckets;
 mod conditions;
 mod costs;

@@ -24,6 +24,9 @@ use super::reads::{Batch, KeyFound};
 /// the reserve of the node's default limit on requests, so that the tenants share that limit first.
 const QUEUE_MAX: usize = crate::sharing::SharedLimit::new(4096).ceiling();
 
+/// The light requests that may pass heavy ones at a time. With two keys each, they still fit one batch.
+const PASSING_MAX: usize = 16;
+
 /// An outbid home pauses for at least this many of its own rounds: two for its rival's takeover, and
 /// two for a batch with a read.
 const PAUSE_ROUNDS: u32 = 4;
@@ -36,6 +39,8 @@ pub(super) struct Home {
     proposer: Proposer,
     stage: Stage,
     queue: VecDeque<OperationId>,
+    /// Whether light requests have passed the heavy ones in the last batch.
+    has_let_pass: bool,
     /// Writes for which the entry had no room. They return to the queue with the next publication.
     postponed: Vec<OperationId>,
     /// The requests that have run, and wait for the fate of their batch.
@@ -87,6 +92,7 @@ impl Home {
             proposer,
             stage: Stage::Free,
             queue: VecDeque::new(),
+            has_let_pass: false,
             postponed: Vec::new(),
             proposed: Vec::new(),
             publishing: BTreeSet::new(),
@@ -156,6 +162,18 @@ impl Home {
         self.requeue_postponed();
         self.shall_clear_ledger = false;
         take(&mut self.proposed).into_iter().chain(take(&mut self.queue)).collect()
+    }
+
+    /// Call this before each batch. A heavy request may fill a batch alone, so while one is first in the queue,
+    /// every other batch begins with the first light requests. Neither kind can then starve the other.
+    pub(super) fn let_light_requests_pass(&mut self, is_heavy: impl Fn(&OperationId) -> bool) {
+        self.has_let_pass = !self.has_let_pass && self.queue.front().is_some_and(&is_heavy);
+        if self.has_let_pass {
+            let light = self.queue.iter().filter(|id| !is_heavy(id));
+            let light: Vec<OperationId> = light.copied().take(PASSING_MAX).collect();
+            self.queue.retain(|id| !light.contains(id));
+            self.requeue(light);
+        }
     }
 
     pub(super) fn next_request(&mut self) -> Option<OperationId> {

@@ -19,7 +19,7 @@ use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::{Record, Sibling};
 
-use super::{Linearizable, Task};
+use super::{Linearizable, LinearizableState, Task};
 use crate::machines::checks::KeyRequest;
 use crate::machines::holder::OwnAnswer;
 
@@ -32,6 +32,10 @@ const READS_MAX: usize = TRANSACTION_KEYS_MAX;
 /// A batch ends once its requests have met values of so many bytes. Its entry holds a copy of each
 /// that they change.
 const VALUE_BYTES_MAX: usize = 4 << 20;
+
+/// A request with more keys, or with more bytes to write, is heavy: a few of them fill a batch or an entry.
+const LIGHT_KEYS_MAX: usize = 2;
+const LIGHT_BYTES_MAX: usize = 16 << 10;
 
 /// Requests that wait until their keys are read.
 #[derive(Debug, Default)]
@@ -119,6 +123,16 @@ impl Linearizable<'_> {
     pub(super) fn begin_batch(&mut self, partition: PartitionId) -> Vec<KeyRead> {
         let (mut batch, mut reads) = (Batch::default(), Vec::new());
         let own_until = self.base.now.monotonic + self.base.config.timing.stand_in_delay;
+        let LinearizableState { homes, tasks, .. } = self.state;
+        let home = homes.get_mut(&partition).expect("a home is never removed");
+        home.let_light_requests_pass(|id| match tasks.get(*id) {
+            Some(Task::Queued(it)) => {
+                it.request.operations().len() > LIGHT_KEYS_MAX
+                    || it.request.value_bytes() > LIGHT_BYTES_MAX
+            }
+            // It has timed out, and must not take the place of a light request.
+            _ => true,
+        });
         while batch.requests.len() < REQUESTS_MAX
             && let Some(id) = self.home(partition).next_request()
         {

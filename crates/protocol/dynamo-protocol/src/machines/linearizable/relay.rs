@@ -141,6 +141,10 @@ impl Linearizable<'_> {
             // The reply has waited for a vote, so do not record its time as the home's latency.
             self.base.health.request_answered_late(from, self.base.now.monotonic);
         }
+        if !matches!(reply, Reply::Failed(_)) {
+            let partition = self.registers.partition_of(relay.request.position);
+            self.state.served.insert(partition, (from, self.base.now.monotonic));
+        }
         if let Reply::Failed(Failure::NotEnoughReplicas { reached, .. }) = reply {
             relay.reached = relay.reached.max(reached);
             return self.ask_next_home(id, relay);
@@ -169,6 +173,10 @@ impl Linearizable<'_> {
         // Only reads wake before their deadline.
         // Reads are safe to retry, so they move on as soon as another replica outranks the leader.
         let is_outranked = relay.asked.keys().all(|node| self.is_outranked(*node, &relay));
+        if now >= relay.patience_ends && self.is_served_by_asked(&relay) {
+            // The home only has a backlog, which a rival would make worse.
+            relay.patience_ends = relay.deadline.min(now + READ_REVIEW);
+        }
         if is_outranked || now >= relay.patience_ends {
             return self.ask_next_home(id, relay);
         }
@@ -177,6 +185,15 @@ impl Linearizable<'_> {
         }
         relay.wakes_at = relay.patience_ends.min(now + READ_REVIEW);
         self.keep(id, Task::Relay(relay));
+    }
+
+    /// Whether a home that has this request has just served another request of its partition.
+    fn is_served_by_asked(&self, relay: &Relay) -> bool {
+        let served = self.state.served.get(&self.registers.partition_of(relay.request.position));
+        served.is_some_and(|(node, at)| {
+            relay.asked.contains_key(node)
+                && self.base.now.monotonic < *at + self.base.config.timing.hop_timeout
+        })
     }
 
     /// Whether a candidate that has not been asked yet now ranks above this node.

@@ -81,6 +81,11 @@ impl Linearizable<'_> {
                 return Ok(Ran::WithoutRoom);
             }
         }
+        // Only full disks let tombstones overtake values here, or commits of deletes could keep all puts waiting.
+        let may_overtake = changes.is_empty() || self.lacks_space(partition);
+        if !may_overtake && !self.home(partition).proposer().has_room_for_value() {
+            return Ok(Ran::WithoutRoom);
+        }
         for (index, (KeyRequest { name, .. }, change)) in changes.into_iter().enumerate() {
             let identity = queued.identity.filter(|_| index < written);
             let identity = identity.unwrap_or_else(|| self.own_identity());
