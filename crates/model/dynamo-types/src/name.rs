@@ -55,7 +55,8 @@ pub enum BucketError {
     TooLong(usize),
     /// A byte is outside the alphabet.
     #[error(
-        "a bucket name has only letters, digits, `.`, `_` and `-`, not byte {byte:#04x} at {at}"
+        "a bucket name has only letters, digits, `.`, `_` and `-`, not byte {byte:#04x} at {at}{}",
+        if b"@:+".contains(byte) && *at > 0 { "; its prefixes come first, in the order `@:+`" } else { "" }
     )]
     Alphabet {
         /// The first such byte.
@@ -370,6 +371,13 @@ mod tests {
         assert_eq!(Bucket::new("a/b"), Err(BucketError::Alphabet { byte: b'/', at: 1 }));
         assert_eq!(Bucket::new(vec![b'a'; 65]), Err(BucketError::TooLong(65)));
         assert!(Bucket::new(vec![b'a'; 64]).is_ok());
+    }
+
+    #[test]
+    fn the_error_for_a_misplaced_prefix_gives_the_order() {
+        let message = |name| Bucket::parse(name).unwrap_err().to_string();
+        assert!(message("+:bank").ends_with("in the order `@:+`"));
+        assert!(message("a/b").ends_with("at 1"));
     }
 
     #[test]
