@@ -65,6 +65,9 @@ function parseExactly<T>(source: string): T {
 
 /** `JSON.stringify` would silently turn these into `{}` or `null`. */
 function rejectLossy(_: string, value: unknown): unknown {
+  if (typeof (value as PromiseLike<unknown> | null | undefined)?.then === "function") {
+    throw new TypeError("a promise cannot be stored as JSON; await it first");
+  }
   const isLossy =
     typeof value === "number"
       ? !Number.isFinite(value)

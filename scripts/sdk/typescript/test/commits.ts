@@ -111,6 +111,8 @@ test("a function that fails or writes nothing commits nothing", async () => {
     "result of the change must be": undefined,
     "each write must be": [{ op: "check", key: "g/a" }],
     "undefined cannot be stored": { "g/a": undefined },
+    "a promise cannot be stored": { "g/a": Promise.resolve(2) },
+    "await it first": { "g/a": { nested: [Promise.resolve(2)] } },
     "no onlyIf": [{ op: "put", key: "g/a", value: 2, onlyIf: "absent" }],
     "unknown option ttl": [{ op: "put", key: "g/a", value: 2, ttl: 5 }],
     "add it to the keys": [{ op: "delete", key: "g/unread" }],
