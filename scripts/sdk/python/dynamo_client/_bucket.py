@@ -2,6 +2,7 @@
 
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import closing
 from copy import deepcopy
 from dataclasses import KW_ONLY, dataclass, field, replace
 from datetime import datetime
@@ -9,7 +10,7 @@ from functools import cached_property
 from typing import Any, Generic, Literal, TypeVar
 
 from ._batch import Operation, write_all
-from ._cluster import Backoff, Cluster, Kind, Query, Request
+from ._cluster import Cluster, Kind, Query, Request
 from ._commit import check_bucket, read_snapshot, send_commit
 from ._encoding import (
     Codec,
@@ -28,6 +29,7 @@ from ._errors import BatchFailed, ConditionFailed, Conflict, DynamoError, NotFou
 from ._keyspace import Keyspace
 from ._pool import Lane
 from ._steps import Async, Steps, Sync, operation
+from ._turns import Turn
 
 T = TypeVar("T")
 Merge = Callable[[list[T]], T]
@@ -225,27 +227,31 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
         """
         check("change", change, Callable, "a function")
         check("merge", merge, Callable | None, "a function")
-        backoff = Backoff(self._cluster.retry_for)
-        while True:
-            entry = yield from self._get(key)
-            if entry:
-                value = change(entry._merged(merge or self._merge))
-            elif default is not None:
-                value = change(deepcopy(default))
-            else:
-                raise NotFound(f"{key!r} has no value; pass a default to create it")
-            if value is None:  # As in `lambda cart: cart.append(item)`, which would erase the cart.
-                raise TypeError("the change function returned None; it must return the new value")
-            context, only_if = (None, entry) if self._is_linearizable else (entry.context, None)
-            expiry = _expiry(ttl)
-            if keep_ttl and entry and (entry.expires_at or ttl is None):
-                expiry = {"expires_at": entry.expires_at.isoformat() if entry.expires_at else "never"}
-            try:
-                yield from self._write("PUT", key, self._encode(value), context=context, only_if=only_if, expiry=expiry)
-                return value
-            except (ConditionFailed, Conflict):  # Other writers were faster, or have added too many siblings.
-                if not (yield from backoff.pause()):
-                    raise
+        contested = [normalize(key)] if self._is_linearizable else []
+        with self._turn(contested) as turn:
+            yield from turn.take()
+            while True:
+                entry = yield from self._get(key)
+                if entry:
+                    value = change(entry._merged(merge or self._merge))
+                elif default is not None:
+                    value = change(deepcopy(default))
+                else:
+                    raise NotFound(f"{key!r} has no value; pass a default to create it")
+                if value is None:  # As in `lambda cart: cart.append(item)`, which would erase the cart.
+                    raise TypeError("the change function returned None; it must return the new value")
+                context, only_if = (None, entry) if self._is_linearizable else (entry.context, None)
+                expiry = _expiry(ttl)
+                if keep_ttl and entry and (entry.expires_at or ttl is None):
+                    expiry = _kept_expiry(entry)
+                try:
+                    yield from self._write(
+                        "PUT", key, self._encode(value), context=context, only_if=only_if, expiry=expiry
+                    )
+                    return value
+                except (ConditionFailed, Conflict):  # Other writers were faster, or have added too many siblings.
+                    if not (yield from turn.retry(contested)):
+                        raise
 
     @operation
     def snapshot(self, keys: Iterable[Key]) -> Steps[list[Entry[T]]]:
@@ -270,41 +276,55 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
 
         `values` has the keys as they were given, and omits those that are absent. `change` returns a mapping of new
         values, or a list of pairs, `Put`s and `Delete`s. Other keys of the group may be created, but not replaced.
+        A put keeps the expiry that was read, unless it has a `ttl`.
         `change` runs again only if its previous result was certainly not stored.
         """
         check("change", change, Callable, "a function")
         given = _key_list(keys)
-        backoff = Backoff(self._cluster.retry_for)
-        while True:
-            entries = yield from self._snapshot(given)
-            values = {key: entry.siblings[0] for key, entry in zip(given, entries) if entry}
-            present = set(values)
-            result = change(values)
-            if result is values and not present <= set(values):  # The caller would believe that the key is deleted.
-                raise ValueError("the change function removed a key from its argument; return a Delete to delete it")
-            read = {entry.key: entry for entry in entries}
-            operations = [self._operation(entry) for entry in _conditional(result, read)]
-            try:
-                yield from send_commit(self, operations, None)
-                return result
-            except ConditionFailed as error:
-                failed = [operations[position].key for position in error.failed]
-                if failed and not any(key in read for key in failed):  # Another run would write the same keys.
-                    message = f"{failed[0]!r} already has a value; to replace it, add it to the keys of transact"
-                    raise ConditionFailed(message, error.code) from error
-                if not (yield from backoff.pause()):
-                    raise
+        with self._turn(map(normalize, given)) as turn:
+            yield from turn.take()
+            while True:
+                entries = yield from self._snapshot(given)
+                values = {key: entry.siblings[0] for key, entry in zip(given, entries) if entry}
+                present = set(values)
+                result = change(values)
+                if result is values and not present <= set(values):  # The caller would take the key for deleted.
+                    raise ValueError(
+                        "the change function removed a key from its argument; return a Delete to delete it"
+                    )
+                read = {entry.key: entry for entry in entries}
+                operations = [
+                    self._operation(it, read=read.get(normalize(it.key))) for it in _conditional(result, read)
+                ]
+                try:
+                    yield from send_commit(self, operations, None)
+                    return result
+                except ConditionFailed as error:
+                    failed = [operations[position].key for position in error.failed]
+                    if failed and not any(key in read for key in failed):  # Another run would write the same keys.
+                        message = f"{failed[0]!r} already has a value; to replace it, add it to the keys of transact"
+                        raise ConditionFailed(message, error.code) from error
+                    written = {it.key for it in operations if it.is_write}
+                    if not (yield from turn.retry(written.intersection(failed))):
+                        raise
+
+    def _turn(self, keys: Iterable[str]) -> "closing[Turn]":
+        return closing(Turn(self._http.pool(), self.name, keys, self._cluster.retry_for))
 
     def _snapshot(self, keys: list[Key]) -> Steps[list[Entry[T]]]:
         check_bucket(self.name)
         # `on_undecodable` does not apply, because a snapshot must not leave out a key.
         return [self._decoded(found) for found in (yield from read_snapshot(self, keys))]
 
-    def _operation(self, entry: Put[T] | Delete | Check, ttl: Duration | None = None) -> Operation:
+    def _operation(
+        self, entry: Put[T] | Delete | Check, ttl: Duration | None = None, read: Entry[T] | None = None
+    ) -> Operation:
         fields: dict[str, object] = {"op": "check" if isinstance(entry, Check) else "delete"}
         if isinstance(entry, Put):
             value, expiry = b64encode(self._encode(entry.value)).decode(), ttl if entry.ttl is None else entry.ttl
             fields = {"op": "put", "value": value, "content_type": self._codec.content_type, **_expiry(expiry)}
+            if read and expiry is None:
+                fields.update(_kept_expiry(read))
         check("context", entry.context, str | None, "a str, such as entry.context")
         headers = _condition_headers(entry.only_if)
         tag = headers.get("If-Match")
@@ -454,6 +474,11 @@ def _condition_headers(condition: Condition | None) -> dict[str, str]:
 
 def _expiry(ttl: Duration | None) -> Query:
     return {} if ttl is None else {"expiry_ms": milliseconds(ttl)}
+
+
+def _kept_expiry(entry: Entry[T]) -> Query:
+    """Without `never`, the bucket's default expiry would apply to a value that had none."""
+    return {"expires_at": entry.expires_at.isoformat() if entry.expires_at else "never"}
 
 
 def _latest(expiries: list[Any]) -> datetime | None:

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from importlib import import_module
 from time import monotonic
 from typing import Any, Literal
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 import httpx
 
@@ -71,6 +71,25 @@ class Queue:
             ticket.set()
 
 
+class KeyQueue(Queue):
+    """The calls that take turns at one key."""
+
+    def __init__(self) -> None:
+        super().__init__(1)
+        self.turn: tuple[Ticket, float] | None = None
+        """The latest turn, and when it is overdue."""
+        self.losers: set[Ticket] = set()
+        """The calls in the queue that have failed to write the key."""
+
+    def leave(self, ticket: Ticket) -> None:
+        self.losers.discard(ticket)
+        super().leave(ticket)
+
+    def end_overdue_turn(self) -> None:
+        if (turn := self.turn) and turn[1] <= monotonic():
+            self.leave(turn[0])
+
+
 class Pool:
     """The connections of one process and one event loop."""
 
@@ -82,6 +101,9 @@ class Pool:
         """Replaces the library's own connections on trio, and while httpx is patched."""
         self.background: dict[Any, bool] = {}
         """The running threads or tasks, and whether closing the client waits for each."""
+        self.key_queues: WeakValueDictionary[tuple[str, str], KeyQueue] = WeakValueDictionary()
+        """By bucket and key. Only the calls in a queue keep it alive."""
+        self.key_mutex = threading.RLock()
         self._size = size
         self._queues: WeakKeyDictionary[Node, dict[Lane, Queue]] = WeakKeyDictionary()
         self._idle: dict[str, deque[tuple[float, Connection]]] = {}

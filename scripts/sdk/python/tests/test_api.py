@@ -344,6 +344,13 @@ class Groups(unittest.TestCase):
             self.bank.transact(["read/rate"], lambda _: {"read/rate": 0, "read/total": 0})
         self.assertEqual(self.values("read/rate", "read/total"), [3, 3])
 
+    def test_transact_keeps_expiries(self) -> None:
+        keys = ["kept/hold", "kept/count"]
+        self.bank.commit(Put(keys[0], 1, ttl=3600), Put(keys[1], 1))
+        before = [it.expires_at for it in self.bank.snapshot(keys)]
+        self.bank.transact(keys, lambda now: now)
+        self.assertEqual([it.expires_at for it in self.bank.snapshot(keys)], before)
+
     def test_a_lost_response_commits_nothing_twice(self) -> None:
         network = FaultyNetwork(TLS)
         pay = Mock(side_effect=lambda now: {"lost/a": now.get("lost/a", 0) - 1, "lost/b": now.get("lost/b", 0) + 1})

@@ -23,13 +23,15 @@ from dynamo_client import (
 from mock_nodes import ok
 
 TAG = '"1-a"'
+EXPIRY = "2100-01-01T00:00:00+00:00"
 STORED = {"g/a": b"1", "g/null": b"null", "g/list": b"[]", "g/bad": b"{"}
 
 
 def found(key: Any) -> dict[str, Any]:
     if str(key) not in STORED:
         return {"key": key, "context": "c", "siblings": []}
-    return {"key": key, "context": "c", "etag": TAG, "siblings": [{"value": b64encode(STORED[key]).decode()}]}
+    sibling = {"value": b64encode(STORED[key]).decode(), "expires_at": None if key == "g/null" else EXPIRY}
+    return {"key": key, "context": "c", "etag": TAG, "siblings": [sibling]}
 
 
 class Commits(unittest.TestCase):
@@ -74,6 +76,12 @@ class Commits(unittest.TestCase):
         writing = [("put", "g/a", TAG), ("put", "g/new", "absent"), ("delete", "g/list", TAG)]
         self.assertEqual(self.conditions(), [*writing, ("check", "g/null", TAG), ("check", binary, "absent")])
         self.assertEqual([self.commits[0][0][name] for name in ("value", "expiry_ms")], ["bnVsbA==", 60_000])
+
+    def test_a_put_of_transact_keeps_the_expiry_that_was_read_unless_it_has_its_own(self) -> None:
+        writes: list[Any] = [(b"g/a", 1), ("g/null", 1), ("g/absent", 1), ("g/new", 1), Put("g/list", 1, ttl=5)]
+        self.bucket.transact(["g/a", "g/null", "g/list", "g/absent"], lambda _: writes)
+        expiries = [(it.get("expires_at"), it.get("expiry_ms")) for it in self.commits[0]]
+        self.assertEqual(expiries, [(EXPIRY, None), ("never", None), (None, None), (None, None), (None, 5000)])
 
     def test_a_conflict_gives_the_function_a_fresh_snapshot(self) -> None:
         def change(now: dict[str, Any]) -> dict[str, Any]:

@@ -54,7 +54,7 @@ CALLS: dict[str, Callable[[Client], object]] = {
 
 def load_tests(loader: unittest.TestLoader, tests: unittest.TestSuite, _: object) -> unittest.TestSuite:
     """Adds the other modules that need no real nodes."""
-    modules = ["batches", "commits", "connections", "deadlines", "http", "httpx", "locks", "options"]
+    modules = ["batches", "commits", "connections", "deadlines", "http", "httpx", "locks", "options", "turns"]
     tests.addTests(loader.loadTestsFromNames([f"test_{name}" for name in modules]))
     return tests
 

@@ -2,7 +2,7 @@
 
 import { Buffer } from "node:buffer";
 import { Operation, type Target, writeAll } from "./batch.js";
-import { Backoff, type Sender } from "./cluster.js";
+import type { Sender } from "./cluster.js";
 import { checkBucket, readSnapshot, sendCommit } from "./commit.js";
 import { type Codec, fromJson, type JsonString, type Key, normalize, toJson } from "./encoding.js";
 import {
@@ -14,6 +14,7 @@ import {
 } from "./errors.js";
 import { Keyspace, type Quorum } from "./keyspace.js";
 import { checkEnd, checkOptions, checkType, isRecord } from "./options.js";
+import { Turn } from "./turns.js";
 
 /** Combines two or more siblings. Neither their order nor duplicates may affect the result. */
 export type Merge<T> = (siblings: T[]) => T;
@@ -238,22 +239,28 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
       ttlMs,
       keepTtl,
     } = typeof options === "function" ? { merge: options } : options;
-    const backoff = new Backoff(this.cluster.retryForMs);
-    for (;;) {
-      const entry = await this.get(key);
-      const value = await change(merged(entry, merge));
-      const basis = this.isLinearizable ? { onlyIf: entry } : { context: entry.context };
-      // Without `never`, the bucket's default expiry would apply to a value that had none.
-      const none = entry.siblings.length && ttlMs === undefined ? "never" : undefined;
-      const expiresAt = keepTtl ? (entry.expiresAt?.toISOString() ?? none) : undefined;
-      try {
-        const expiry = expiresAt ? { expiresAt } : { ttlMs };
-        await this.#write("PUT", key, { ...basis, ...expiry }, this.#codec.encode(value));
-        return value;
-      } catch (error) {
-        const isRace = error instanceof ConditionFailedError || error instanceof ConflictError;
-        if (!(isRace && (await backoff.pause()))) throw error;
+    const contested = this.isLinearizable ? [normalize(key)] : [];
+    const turn = new Turn(this.cluster, this.name, contested);
+    try {
+      await turn.take();
+      for (;;) {
+        const entry = await this.get(key);
+        const value = await change(merged(entry, merge));
+        const basis = this.isLinearizable ? { onlyIf: entry } : { context: entry.context };
+        // Without `never`, the bucket's default expiry would apply to a value that had none.
+        const none = entry.siblings.length && ttlMs === undefined ? "never" : undefined;
+        const expiresAt = keepTtl ? (entry.expiresAt?.toISOString() ?? none) : undefined;
+        try {
+          const expiry = expiresAt ? { expiresAt } : { ttlMs };
+          await this.#write("PUT", key, { ...basis, ...expiry }, this.#codec.encode(value));
+          return value;
+        } catch (error) {
+          const isRace = error instanceof ConditionFailedError || error instanceof ConflictError;
+          if (!(isRace && (await turn.retry(contested)))) throw error;
+        }
       }
+    } finally {
+      turn.close();
     }
   }
 
@@ -289,7 +296,8 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
    * has changed.
    *
    * `values` omits the keys that are absent. Other keys of the group may be created, but not
-   * replaced. `change` runs again only if its previous result was certainly not stored.
+   * replaced. A put keeps the expiry that was read, unless it has a `ttlMs`.
+   * `change` runs again only if its previous result was certainly not stored.
    */
   async transact<K extends string, W extends Writes<T>>(
     keys: readonly K[],
@@ -302,38 +310,48 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
     const given = [...keys];
     // The function could not look up a `Uint8Array`, and would take its key for absent.
     for (const key of given) checkType("each key of transact", key, "a string");
-    const backoff = new Backoff(this.cluster.retryForMs);
-    for (;;) {
-      const entries = await this.snapshot(given);
-      const values = Object.create(null); // A key may be named `constructor` or `__proto__`.
-      for (const [index, { siblings }] of entries.entries()) {
-        if (siblings.length) values[given[index] as K] = siblings[0];
-      }
-      const present = Object.keys(values);
-      const result = await change(values);
-      if (result === values && !present.every((key) => key in values)) {
-        // The caller would believe that the key is deleted.
-        throw new TypeError("the change removed a key from its argument; return a delete instead");
-      }
-      const read = new Map(entries.map((entry) => [entry.key, entry]));
-      const operations = conditional<T>(result, read).map((it) => this.#commitOperation(it));
-      try {
-        await this.#commit(operations);
-        return result;
-      } catch (error) {
-        if (!(error instanceof ConditionFailedError)) throw error;
-        const failed = operations.filter((_, position) => error.failed.includes(position));
-        // Another run would write the same keys.
-        if (failed[0] && !failed.some(({ key }) => read.has(key))) {
-          const remedy = "to replace it, add it to the keys of transact";
-          const options = { code: error.code, cause: error };
-          throw new ConditionFailedError(
-            `${failed[0].key} already has a value; ${remedy}`,
-            options,
+    const turn = new Turn(this.cluster, this.name, given.map(normalize));
+    try {
+      await turn.take();
+      for (;;) {
+        const entries = await this.snapshot(given);
+        const values = Object.create(null); // A key may be named `constructor` or `__proto__`.
+        for (const [index, { siblings }] of entries.entries()) {
+          if (siblings.length) values[given[index] as K] = siblings[0];
+        }
+        const present = Object.keys(values);
+        const result = await change(values);
+        if (result === values && !present.every((key) => key in values)) {
+          // The caller would believe that the key is deleted.
+          throw new TypeError(
+            "the change removed a key from its argument; return a delete instead",
           );
         }
-        if (!(await backoff.pause())) throw error;
+        const read = new Map(entries.map((entry) => [entry.key, entry]));
+        const operations = conditional<T>(result, read).map((it) =>
+          this.#commitOperation(it, read.get(normalize(it.key))),
+        );
+        try {
+          await this.#commit(operations);
+          return result;
+        } catch (error) {
+          if (!(error instanceof ConditionFailedError)) throw error;
+          const failed = operations.filter((_, position) => error.failed.includes(position));
+          // Another run would write the same keys.
+          if (failed[0] && !failed.some(({ key }) => read.has(key))) {
+            const remedy = "to replace it, add it to the keys of transact";
+            const options = { code: error.code, cause: error };
+            throw new ConditionFailedError(
+              `${failed[0].key} already has a value; ${remedy}`,
+              options,
+            );
+          }
+          const lost = failed.filter((it) => it.isWrite).map(({ key }) => key);
+          if (!(await turn.retry(lost))) throw error;
+        }
       }
+    } finally {
+      turn.close();
     }
   }
 
@@ -379,10 +397,14 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
     };
   }
 
-  #commitOperation(given: CommitOperation<T>): Operation {
+  #commitOperation(given: CommitOperation<T>, read?: Entry<T>): Operation {
     if (given?.op === "put") {
       checkOptions(given, "op", "key", "value", "context", "onlyIf", "ttlMs");
-      return this.#operation(given.key, given, this.#putFields(given.value, given.ttlMs));
+      const keeps = read?.siblings.length && (given.ttlMs ?? undefined) === undefined;
+      // Without `never`, the bucket's default expiry would apply to a value that had none.
+      const expires_at = keeps ? (read.expiresAt?.toISOString() ?? "never") : undefined;
+      const fields = { ...this.#putFields(given.value, given.ttlMs), expires_at };
+      return this.#operation(given.key, given, fields);
     }
     if (given?.op !== "delete" && given?.op !== "check") {
       throw new TypeError(
@@ -455,7 +477,7 @@ function conditional<T>(writes: Writes<T>, read: Map<string, Version>): CommitOp
       throw new TypeError('each write must be [key, value], or have the op "put" or "delete"');
     }
     const key = normalize(write.key);
-    const value: unknown = isPair ? it[1] : undefined;
+    const value: Partial<Write<T>> | undefined = isPair ? it[1] : undefined;
     if (isRecord(value) && value.key === key && (value.op === "put" || value.op === "delete")) {
       throw new TypeError(`the value of ${key} is an operation; return those in an array`);
     }

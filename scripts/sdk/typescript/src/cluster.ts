@@ -10,6 +10,7 @@ import { nameOf, warn } from "./log.js";
 import { checkType } from "./options.js";
 import { type Claim, type Node, Pool } from "./pool.js";
 import { type Fetch, failedToConnect, pollSockets, Reply, Transport } from "./transport.js";
+import type { KeyQueue } from "./turns.js";
 
 export interface ClientOptions {
   /** The bearer token, or a function that is called for it before each attempt. */
@@ -63,7 +64,7 @@ export interface Request extends Claim {
 }
 
 /** What buckets need of the cluster. */
-export type Sender = Pick<Cluster, "send" | "nodes" | "retryForMs">;
+export type Sender = Pick<Cluster, "send" | "nodes" | "retryForMs" | "keyQueues">;
 
 interface Failure {
   message: string;
@@ -118,6 +119,8 @@ export class Backoff {
 
 export class Cluster {
   readonly retryForMs: number;
+  /** The calls that take turns at each key. Every entry belongs to a call in progress. */
+  readonly keyQueues = new Map<string, KeyQueue>();
   readonly #timeoutMs: number;
   /** How long to wait for a response. */
   readonly #attemptMs: number;
@@ -159,7 +162,7 @@ export class Cluster {
   /** Returns a view that applies the claim to all its requests. */
   with(claim: Claim): Sender {
     const send = (request: Request) => this.send({ ...request, ...claim });
-    return { send, nodes: this.nodes, retryForMs: this.retryForMs };
+    return { send, nodes: this.nodes, retryForMs: this.retryForMs, keyQueues: this.keyQueues };
   }
 
   async send(request: Request): Promise<Reply> {

@@ -27,7 +27,7 @@ const AVOID_MS = 5000;
 /** Keeps a node that fails intermittently from flooding the log. */
 const WARN_EVERY_MS = 60_000;
 /** For each node and lane. Bounds the memory, and the wait to some seconds. */
-const WAITERS_MAX = 10_000;
+export const WAITERS_MAX = 10_000;
 /** As many as a node lets wait for changes. */
 const LONG_POLLS_MAX = 256;
 /** A longer timer would fire immediately. */

@@ -6,6 +6,7 @@ import { type ClientOptions, ConditionFailedError, json } from "dynamo-client";
 import { mockClient, success } from "./mock-nodes.js";
 
 const TAG = '"1-a"';
+const EXPIRY = "2100-01-01T00:00:00.000Z";
 const STORED = new Map(
   Object.entries({ "g/a": "1", "g/null": "null", "g/list": "[]", "g/bad": "{" }),
 );
@@ -13,7 +14,8 @@ const STORED = new Map(
 function found(key: string) {
   const value = STORED.get(key);
   if (!value) return { key, context: "c", siblings: [] };
-  return { key, context: "c", etag: TAG, siblings: [{ value: btoa(value) }] };
+  const expires_at = key === "g/null" ? null : EXPIRY;
+  return { key, context: "c", etag: TAG, siblings: [{ value: btoa(value), expires_at }] };
 }
 
 /** The script has `drop` or the positions that fail, for each commit. */
@@ -69,6 +71,19 @@ test("transact guards every key that it reads or writes", async () => {
     ["check", binary, "absent"],
   ]);
   deepEqual([commits[0]?.[0]?.value, commits[0]?.[0]?.expiry_ms], [btoa("null"), 60_000]);
+});
+
+test("a put of transact keeps the expiry that was read, unless it has its own", async () => {
+  const { bucket, commits } = scripted();
+  await bucket.transact(["g/a", "g/null", "g/list", "g/absent"], (now) => [
+    ...Object.entries({ "g/a": now["g/a"], "g/null": 1, "g/absent": 1, "g/new": 1 }),
+    { op: "put" as const, key: "g/list", value: 1, ttlMs: 5 },
+  ]);
+  const none = [undefined, undefined];
+  deepEqual(
+    commits[0]?.map((it) => [it.expires_at, it.expiry_ms]),
+    [[EXPIRY, undefined], ["never", undefined], none, none, [undefined, 5]],
+  );
 });
 
 test("a conflict gives the function a fresh snapshot", async () => {

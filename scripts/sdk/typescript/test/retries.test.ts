@@ -22,6 +22,7 @@ import "./commits.js";
 import "./deadlines.js";
 import "./failover.js";
 import "./options.js";
+import "./turns.js";
 
 const etag = '"1-a"';
 const success = JSON.stringify({
