@@ -68,7 +68,7 @@ pub(super) fn read(
                     .key_columns
                     .iter()
                     .try_for_each(|column| doubts.check_key(&cells[*column]))?;
-                doubts.check_row(line, &cells, &record.key).map(|()| record)
+                doubts.check_row(line, &cells, &record.key_parts.join(&b':')).map(|()| record)
             });
             take(line, record)?;
         }
