@@ -70,16 +70,16 @@ impl Cluster {
     ) {
         let state = &mut self.linearizable;
         let (_, request, end) = state.transactions.get_mut(&attempt).expect("it was sent");
-        if let Answer::Reply(Reply::Snapshot(objects)) = &mut answer
-            && planted(PlantedBug::SnapshotOfSeparateGets)
-        {
+        if planted(PlantedBug::SnapshotOfSeparateGets) {
             // The client reads its first key in one request, and the others in the next.
-            let Some((_, Answer::Reply(Reply::Snapshot(first)))) = end.take() else {
-                let request = request.clone();
-                *end = Some((self.now, answer));
-                return self.send_attempt(Duration::ZERO, attempt, request);
-            };
-            objects[0] = first[0].clone();
+            if let Answer::Reply(Reply::Snapshot(objects)) = &mut answer {
+                let Some((_, Answer::Reply(Reply::Snapshot(first)))) = end.take() else {
+                    let request = request.clone();
+                    *end = Some((self.now, answer));
+                    return self.send_attempt(Duration::ZERO, attempt, request);
+                };
+                objects[0] = first[0].clone();
+            }
         }
         *end = Some((self.now, answer.clone()));
         let is_commit = matches!(request, Request::Commit(_));
