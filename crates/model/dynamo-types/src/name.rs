@@ -375,7 +375,7 @@ mod tests {
 
     #[test]
     fn the_error_for_a_misplaced_prefix_gives_the_order() {
-        let message = |name| Bucket::parse(name).unwrap_err().to_string();
+        let message = |name| alloc::format!("{}", Bucket::parse(name).unwrap_err());
         assert!(message("+:bank").ends_with("in the order `@:+`"));
         assert!(message("a/b").ends_with("at 1"));
     }
