@@ -34,8 +34,15 @@ impl Linearizable<'_> {
         if outcome == WriteOutcome::DiskFull {
             // The publication is repeated within half of this time, and each refusal renews it.
             let counts_for = (REST_AFTER + self.base.config.timing.hop_timeout) * 2;
-            let counts_until = self.base.now.monotonic + counts_for;
-            refusals.insert(node, Refusal { name: name.detached(), counts_until });
+            let now = self.base.now.monotonic;
+            let refusal = Refusal { name: name.detached(), counts_until: now + counts_for };
+            if refusals.insert(node, refusal).is_none_or(|earlier| earlier.counts_until <= now) {
+                // No publication may ever wake the postponed writes, but deletes can now use the reserve.
+                for (partition, home) in &mut self.state.homes {
+                    home.requeue_postponed();
+                    self.state.ready.insert(*partition);
+                }
+            }
         } else if matches!(outcome, WriteOutcome::Stored { .. })
             // Another key proves nothing: a full disk takes a typed value that has only lost members.
             && refusals.get(&node).is_some_and(|refusal| refusal.name == *name)

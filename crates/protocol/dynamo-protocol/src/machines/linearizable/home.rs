@@ -39,8 +39,8 @@ pub(super) struct Home {
     proposer: Proposer,
     stage: Stage,
     queue: VecDeque<OperationId>,
-    /// Whether light requests have passed the heavy ones in the last batch.
-    has_let_pass: bool,
+    /// The last heavy request that light ones have passed.
+    passed: Option<OperationId>,
     /// Writes for which the entry had no room. They return to the queue with the next publication.
     postponed: Vec<OperationId>,
     /// The requests that have run, and wait for the fate of their batch.
@@ -92,7 +92,7 @@ impl Home {
             proposer,
             stage: Stage::Free,
             queue: VecDeque::new(),
-            has_let_pass: false,
+            passed: None,
             postponed: Vec::new(),
             proposed: Vec::new(),
             publishing: BTreeSet::new(),
@@ -126,7 +126,7 @@ impl Home {
         requests.into_iter().rev().for_each(|id| self.queue.push_front(id));
     }
 
-    fn requeue_postponed(&mut self) {
+    pub(super) fn requeue_postponed(&mut self) {
         let postponed = take(&mut self.postponed);
         self.requeue(postponed);
     }
@@ -164,11 +164,12 @@ impl Home {
         take(&mut self.proposed).into_iter().chain(take(&mut self.queue)).collect()
     }
 
-    /// Call this before each batch. A heavy request may fill a batch alone, so while one is first in the queue,
-    /// every other batch begins with the first light requests. Neither kind can then starve the other.
+    /// Call this before each batch. A heavy request may fill a batch alone, so the first light requests pass it
+    /// when it is first in the queue. No others pass until it has run, so neither kind can starve the other.
     pub(super) fn let_light_requests_pass(&mut self, is_heavy: impl Fn(&OperationId) -> bool) {
-        self.has_let_pass = !self.has_let_pass && self.queue.front().is_some_and(&is_heavy);
-        if self.has_let_pass {
+        let is_waiting = |id| self.queue.contains(&id) || self.postponed.contains(&id);
+        if self.queue.front().is_some_and(&is_heavy) && !self.passed.is_some_and(is_waiting) {
+            self.passed = self.queue.front().copied();
             let light = self.queue.iter().filter(|id| !is_heavy(id));
             let light: Vec<OperationId> = light.copied().take(PASSING_MAX).collect();
             self.queue.retain(|id| !light.contains(id));

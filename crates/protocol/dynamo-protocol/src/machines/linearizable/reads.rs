@@ -128,7 +128,7 @@ impl Linearizable<'_> {
         home.let_light_requests_pass(|id| match tasks.get(*id) {
             Some(Task::Queued(it)) => {
                 it.request.operations().len() > LIGHT_KEYS_MAX
-                    || it.request.value_bytes() > LIGHT_BYTES_MAX
+                    || it.request.payload_bytes() > LIGHT_BYTES_MAX
             }
             // It has timed out, and must not take the place of a light request.
             _ => true,

@@ -82,7 +82,7 @@ impl Linearizable<'_> {
             }
         }
         // Only full disks let tombstones overtake values here, or commits of deletes could keep all puts waiting.
-        let may_overtake = changes.is_empty() || self.lacks_space(partition);
+        let may_overtake = written == 0 || self.lacks_space(partition);
         if !may_overtake && !self.home(partition).proposer().has_room_for_value() {
             return Ok(Ran::WithoutRoom);
         }

@@ -37,6 +37,25 @@ fn a_backlog_of_snapshots_neither_holds_up_a_get_nor_causes_a_takeover() {
 }
 
 #[test]
+fn gets_of_large_values_do_not_starve_a_snapshot() {
+    let mut script = Script::far_apart(1, SECOND / 50);
+    script.wait(3 * SECOND);
+    let at = script.replicas_first("any")[0];
+    assert!(is_stored(&script.request(at, put("k", &"v".repeat(500_000)))));
+    script.wait(3 * SECOND);
+    let mut snapshot = None;
+    for round in 0..20 {
+        // More than the budget of a batch, which takes 20 ms.
+        (0..12).for_each(|_| _ = script.ask(at, get("k")));
+        snapshot.get_or_insert_with(|| {
+            script.ask(at, Request::Snapshot(Snapshot::new(names(round, 2))))
+        });
+        script.wait(SECOND / 50);
+    }
+    assert!(matches!(script.answer(snapshot.unwrap()), Some(Reply::Snapshot(_))));
+}
+
+#[test]
 fn commits_of_deletes_wait_for_room_like_puts() {
     let (mut rig, [a, b, c]) = Rig::new();
     rig.lead(a);

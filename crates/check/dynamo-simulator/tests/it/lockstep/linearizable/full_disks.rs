@@ -1,6 +1,7 @@
 //! Disks refuse votes or publications, and later take them again.
 
 use dynamo_checker::history::HostIndex;
+use dynamo_messages::{Commit, CommitOperation};
 use dynamo_protocol::{Column, StoreWrite, rows};
 use dynamo_types::PartitionCount;
 use dynamo_versioning::StoredRecord;
@@ -57,6 +58,19 @@ fn a_large_value_that_waits_for_room_lets_the_removal_of_a_member_pass() {
     rig.script.wait(10 * SECOND);
     let removal = Command::Remove { kind: dynamo_datatypes::Kind::Set, members: vec!["a".into()] };
     assert_eq!(outcome(&rig.send(b, update("set", removal))), Outcome::Integer(1));
+}
+
+#[test]
+fn a_commit_of_deletes_that_waits_for_room_runs_once_the_disks_prove_full() {
+    let (mut rig, hosts @ [a, _, _]) = Rig::with(|it| it.limits.value_bytes_max = 1 << 20);
+    rig.lead(a);
+    let full = hosts.map(|at| (at, adds_value as fn(&StoreWrite) -> bool));
+    rig.script.faults().refused_writes.extend(full);
+    rig.ask(a, put("k", &"v".repeat(300_000)));
+    let name = ObjectName { bucket: Bucket::parse(":+a").unwrap(), key: Key::new("g/k").unwrap() };
+    let operations = vec![CommitOperation::new(name, Some(Content::Tombstone))];
+    let reply = rig.send(a, Request::Commit(Commit::new(operations, RequestId(1 << 64))));
+    assert!(matches!(reply, Reply::Committed(_)), "{reply:?}");
 }
 
 #[test]
