@@ -114,13 +114,17 @@ impl Reader {
         mut take: impl FnMut(Entry) -> anyhow::Result<()>,
     ) -> anyhow::Result<Vec<String>> {
         let (text, keys) = (text::open(file)?, &self.key_fields[..]);
+        let mut cut_group = None;
         let take: Take<'_> = &mut |line, record| {
+            if self.key_separator == b'/' && record.as_ref().is_ok_and(Record::has_slash_in_group) {
+                cut_group.get_or_insert(line);
+            }
             take(match record.and_then(|record| record.into_object(line, self.key_separator)) {
                 Ok(object) => Entry::Object(object),
                 Err(error) => Entry::Bad(format!("line {line}: {error:#}")),
             })
         };
-        match self.format {
+        let mut warnings = match self.format {
             Format::Csv => csv::read(text, keys, self.dialect, take),
             Format::Json => each(text, take, |json| document::record(json, keys)).map(|()| vec![]),
             Format::Mongodb => {
@@ -129,11 +133,22 @@ impl Reader {
             Format::Dynamodb => dynamodb::read(text, keys, take),
             Format::Etcd => key_values::read_etcd(text, take),
             Format::Consul => key_values::read_consul(text, take),
-        }
+        }?;
+        warnings.extend(cut_group.map(|line| {
+            format!(
+                "line {line}: the first field of the key contains `/`, and only the part before it is \
+                 the group; all keys of a group share one partition"
+            )
+        }));
+        Ok(warnings)
     }
 }
 
 impl Record {
+    fn has_slash_in_group(&self) -> bool {
+        matches!(&self.key_parts[..], [first, _, ..] if first.contains(&b'/'))
+    }
+
     fn into_object(self, line: u64, key_separator: u8) -> anyhow::Result<Object> {
         let Self { key_parts, value, content_type } = self;
         let key = key_parts.join(&key_separator);
@@ -202,6 +217,18 @@ fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_first_field_that_is_not_the_whole_group_causes_a_warning() {
+        let warnings = |bucket, file: &str| {
+            let reader = Reader::new(Format::Csv, vec!["who".into(), "n".into()]).unwrap();
+            let reader = reader.for_bucket(&Bucket::parse(bucket).unwrap());
+            reader.read(file.as_bytes(), |_| Ok(())).unwrap().concat()
+        };
+        assert!(warnings("+a", "who,n\nada,a\nusers/1,b\n").starts_with("line 3: the first field"));
+        assert_eq!(warnings("+a", "who,n\nada,a/b\n"), "");
+        assert_eq!(warnings("a", "who,n\nusers/1,b\n"), "");
+    }
 
     #[test]
     fn the_first_field_of_a_compound_key_is_its_group_in_a_grouped_bucket() {
