@@ -163,7 +163,10 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     if let Some(prefix) = options.prefix.as_ref().filter(|_| counts.selected == 0) {
         bail!("no saved key begins with `{}`; check --prefix", harmless(prefix));
     }
-    let has_grouped = counts.refused_buckets.iter().any(|name| name.contains('+'));
+    let has_grouped = match &options.into {
+        Some(into) => into.is_grouped(),
+        None => counts.refused_buckets.iter().any(|name| name.contains('+')),
+    };
     let remedy = if has_grouped {
         ", unless the cluster offers no grouped buckets and they need --into with a name without `+`"
     } else {

@@ -225,7 +225,7 @@ struct Poller {
 #[error(
     "no majority of the members gave the same answer ({replies} replied); check `dynamo cluster \
      health` for members and joining nodes that are down, or accept possibly stale data with `backup -r 1` (not incremental), `restore -w 1`, \
-     `export -r 1`, `import --blind` or `verify --reachable`"
+     `export -r 1`, `delete-prefix -r 2`, `import --blind` or `verify --reachable`"
 )]
 struct NoMajority {
     replies: usize,
