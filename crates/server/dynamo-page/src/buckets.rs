@@ -45,7 +45,7 @@ fn table(sizes: &[BucketSize], more: bool) -> Html {
         let is_grouped = size.bucket.is_grouped();
         let qualifier = match (size.is_exact, is_grouped) {
             (true, _) => "",
-            (false, true) => "at least about ",
+            (false, true) => "roughly ",
             (false, false) => "about ",
         };
         html!(
@@ -97,12 +97,12 @@ mod tests {
     }
 
     #[test]
-    fn a_grouped_bucket_has_a_label_an_encoded_link_and_a_lower_bound() {
+    fn a_grouped_bucket_has_a_label_an_encoded_link_and_a_rough_size() {
         let bucket = Bucket::parse("+b").unwrap();
         let sizes = vec![BucketSize { bucket, keys: 7, bytes: 70, is_exact: false }];
         let page = section(&Buckets::Found { sizes, more: false }).0;
         let row = "<a href='?q=%2Bb/'>+b</a> <span class=quiet>grouped</span>\
-                   <td class=number>at least about 7<td class=number>at least about 70 B";
+                   <td class=number>roughly 7<td class=number>roughly 70 B";
         assert!(page.contains(row), "{page}");
     }
 }

@@ -1,18 +1,18 @@
 //! Counts a large grouped bucket. Its keys cluster on the ring, so no place is a sample of the others.
 //!
 //! The tally reads the bucket's index rows in ring order, and loads a few records of each page to learn
-//! their sizes and the share of tombstones. If its time ends first, the result is a lower bound.
+//! their sizes and the share of tombstones. If its time ends first, the result omits the rest.
 
 use alloc::vec::Vec;
 
 use dynamo_types::{Instant, Position};
 
-/// The first pages are short and sampled densely, so that a bucket of a thousand keys has a good sample.
-const SHORT_PAGES: u32 = 8;
+/// The first pages are short and sampled densely, so that a bucket of some thousand keys has a good sample.
+const SHORT_PAGES: u32 = 32;
 /// The rows of a page, and the records that it loads.
 const SHORT_PAGE: (u32, usize) = (128, 32);
 /// A load costs far more than an index row, so the later pages load few records.
-const LONG_PAGE: (u32, usize) = (1024, 4);
+const LONG_PAGE: (u32, usize) = (1024, 16);
 
 /// The progress through one bucket's index.
 #[derive(Debug)]
@@ -59,6 +59,17 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_loaded_record_of_the_first_four_thousand_stands_for_more_than_four() {
+        let (mut tally, mut read) = (Tally::new(Instant(1)), 0);
+        while let Some((_, rows)) = tally.next_page(Instant(0)).filter(|_| read < 4_000) {
+            read += rows;
+            let loaded = tally.page_read((0..rows).collect(), Some(Position(read.into())));
+            assert!(loaded.len() * 4 >= rows as usize);
+        }
+        assert!(read >= 4_000);
+    }
 
     #[test]
     fn a_tally_samples_whole_pages_and_is_incomplete_if_its_time_ends() {

@@ -44,7 +44,7 @@ pub(super) async fn list_all(
     let row = |usage: &BucketUsage| {
         let figures = match (usage.is_exact, usage.info.bucket.is_grouped()) {
             (true, _) => "counted",
-            (false, true) => "estimated minimum",
+            (false, true) => "rough estimate",
             (false, false) => "estimated",
         };
         vec![
