@@ -37,6 +37,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use dynamo_ledger::{LedgerNames, Proposer};
 use dynamo_messages::{Failure, OperationId, Reply};
+use dynamo_types::small_map::SmallMap;
 use dynamo_types::{ActorId, Instant, NodeId, PartitionCount, PartitionId};
 
 use crate::machines::anti_entropy::AntiEntropyState;
@@ -70,8 +71,8 @@ pub(crate) struct LinearizableState {
     ready: BTreeSet<PartitionId>,
     /// Bounded by the queues of the homes, and by `NodeConfig::requests_max`.
     tasks: Table<Task>,
-    /// Which home has last served a relayed request of each partition, and when.
-    served: BTreeMap<PartitionId, (NodeId, Instant)>,
+    /// When each home last showed that it works on a partition. A new sign removes the old ones.
+    served: BTreeMap<PartitionId, SmallMap<NodeId, Instant>>,
     full_disks: FullDisks,
     /// When the replica may again name the expired keys of all partitions.
     heeds_all_at: Instant,

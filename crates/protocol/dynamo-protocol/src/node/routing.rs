@@ -391,7 +391,10 @@ impl Node {
                     self.base.answer(origin, Reply::Failed(failure));
                 }
             }
-            PeerMessage::Vote(vote) => self.holder().vote_received(from, vote),
+            PeerMessage::Vote(vote) => {
+                self.linearizable().note_serving(from, Position::of_object(&vote.name));
+                self.holder().vote_received(from, vote);
+            }
             PeerMessage::Voted(answer) => self.linearizable().voted(from, &answer),
             PeerMessage::ForwardReply { operation, reply } => {
                 match self.base.operations.owner(operation) {

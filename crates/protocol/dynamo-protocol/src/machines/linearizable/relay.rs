@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use dynamo_messages::{ATTEMPTS_FROM, Failure, OperationId, Reply};
 use dynamo_types::small_map::SmallMap;
-use dynamo_types::{Instant, NodeId, PartitionId};
+use dynamo_types::{Instant, NodeId, PartitionId, Position};
 
 use super::{Linearizable, Task};
 use crate::effect::Lane;
@@ -142,8 +142,7 @@ impl Linearizable<'_> {
             self.base.health.request_answered_late(from, self.base.now.monotonic);
         }
         if !matches!(reply, Reply::Failed(_)) {
-            let partition = self.registers.partition_of(relay.request.position);
-            self.state.served.insert(partition, (from, self.base.now.monotonic));
+            self.note_serving(from, relay.request.position);
         }
         if let Reply::Failed(Failure::NotEnoughReplicas { reached, .. }) = reply {
             relay.reached = relay.reached.max(reached);
@@ -187,10 +186,18 @@ impl Linearizable<'_> {
         self.keep(id, Task::Relay(relay));
     }
 
-    /// Whether a home that has this request has just served another request of its partition.
+    /// A home has served a request of this position's partition, or has asked for a vote on it.
+    pub(crate) fn note_serving(&mut self, home: NodeId, position: Position) {
+        let served = self.state.served.entry(self.registers.partition_of(position)).or_default();
+        let (now, hop_timeout) = (self.base.now.monotonic, self.base.config.timing.hop_timeout);
+        served.retain(|_, at| now < *at + hop_timeout);
+        served.insert(home, now);
+    }
+
+    /// Whether a home that has this request has just worked on its partition.
     fn is_served_by_asked(&self, relay: &Relay) -> bool {
         let served = self.state.served.get(&self.registers.partition_of(relay.request.position));
-        served.is_some_and(|(node, at)| {
+        served.into_iter().flat_map(SmallMap::iter).any(|(node, at)| {
             relay.asked.contains_key(node)
                 && self.base.now.monotonic < *at + self.base.config.timing.hop_timeout
         })

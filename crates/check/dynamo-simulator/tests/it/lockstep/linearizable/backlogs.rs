@@ -37,6 +37,35 @@ fn a_backlog_of_snapshots_neither_holds_up_a_get_nor_causes_a_takeover() {
 }
 
 #[test]
+fn a_second_leader_gives_way_after_a_pause_despite_a_lasting_backlog() {
+    let mut script = Script::far_apart(1, SECOND / 50);
+    script.wait(3 * SECOND);
+    let hosts = script.replicas_first("any");
+    // A snapshot waits three of its five seconds, even with a single leader.
+    let (mut callers, mut sent, mut takeovers) = ([None; 150], 0, Vec::new());
+    for second in 0..30 {
+        for step in 0..50 {
+            match (second, step) {
+                (4, 0) => script.pause(hosts[0]),
+                (4, 40) => script.resume(hosts[0]),
+                _ => {}
+            }
+            for (caller, at) in callers.iter_mut().zip(hosts.iter().cycle()) {
+                if caller.is_none_or(|asked| script.answer(asked).is_some()) {
+                    sent += 1;
+                    let mut snapshot = Snapshot::new(names(sent, 2));
+                    snapshot.options.timeout_ms = Some(5_000);
+                    *caller = Some(script.ask(*at, Request::Snapshot(snapshot)));
+                }
+            }
+            script.wait(SECOND / 50);
+        }
+        takeovers.push(hosts.iter().map(|at| script.counters(*at).ledger_takeovers).sum::<u64>());
+    }
+    assert!(takeovers[5] > takeovers[3] && takeovers[20] == takeovers[29], "{takeovers:?}");
+}
+
+#[test]
 fn gets_of_large_values_do_not_starve_a_snapshot() {
     let mut script = Script::far_apart(1, SECOND / 50);
     script.wait(3 * SECOND);
