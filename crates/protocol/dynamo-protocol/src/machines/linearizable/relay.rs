@@ -7,7 +7,7 @@ use alloc::boxed::Box;
 use alloc::vec::{self, Vec};
 use core::time::Duration;
 
-use dynamo_messages::{ATTEMPTS_FROM, Failure, OperationId, Reply};
+use dynamo_messages::{ATTEMPTS_FROM, Failure, GROUPS_FROM, OperationId, Reply};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Instant, NodeId, PartitionId, Position};
 
@@ -196,6 +196,10 @@ impl Linearizable<'_> {
 
     /// Whether a home that has this request has just worked on its partition.
     fn is_served_by_asked(&self, relay: &Relay) -> bool {
+        // Older programs can turn the ranking off, and then nothing demotes a home that works in vain.
+        if self.membership.format() < GROUPS_FROM {
+            return false;
+        }
         let served = self.state.served.get(&self.registers.partition_of(relay.request.position));
         served.into_iter().flat_map(SmallMap::iter).any(|(node, at)| {
             relay.asked.contains_key(node)
