@@ -43,7 +43,7 @@ const CONFINED: [(&str, &[&str]); 7] = [
 ];
 
 /// External crates that use no clock, file or socket, so pure crates may use them.
-const PURE: [&str; 15] = [
+const PURE: [&str; 17] = [
     "arrayvec",
     "base64",
     "blake3",
@@ -56,6 +56,8 @@ const PURE: [&str; 15] = [
     "rand_xoshiro",
     "rkyv",
     "rustc-hash",
+    "serde_core",
+    "serde_json",
     "siphasher",
     "smallvec",
     "thiserror",
