@@ -12,7 +12,8 @@ use crate::{Definition, Scalar};
 /// The size of an indexed value. It bounds the time for which one value can occupy a node.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// The elements of an indexed array. Each is a row that every replica must write.
+/// The elements of an indexed array. Each is a row that every replica must write. Each row repeats the index's other
+/// fields, so the terms of a value of a few KiB can take almost 400 KiB in one index.
 pub const ELEMENTS_MAX: usize = 256;
 
 /// The encoded scalars of an index's fields.

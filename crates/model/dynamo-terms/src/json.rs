@@ -35,7 +35,7 @@ impl<'a> Json<'a> {
         self.parser_if('[')?.deserialize_seq(Elements(limit)).ok()
     }
 
-    /// `None` for `null`, an object, an array, or a number beyond the range of a double.
+    /// `None` for `null`, an object, an array, or a number that is too large or too long.
     pub(crate) fn scalar(self) -> Option<Scalar> {
         if let Some(mut parser) = self.parser_if('"') {
             let start = |bytes: &[u8]| bytes[..bytes.len().min(STRING_BYTES_MAX)].to_vec();

@@ -4,6 +4,10 @@ use core::fmt;
 
 const SIGN: u64 = 1 << 63;
 
+/// A longer number is not indexed. The largest double has 309 digits. The standard library misreads some numbers
+/// of 64 KiB, so a later compiler could give them other terms.
+const TEXT_BYTES_MAX: usize = 512;
+
 /// A finite double or a 64-bit integer, signed or not. Numbers compare by their exact values, so `1` equals
 /// `1.0`, and 2^53 + 1 lies between two doubles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +30,9 @@ impl Number {
     /// Takes the text of a JSON number. An integer of up to 64 bits is exact if it has no fraction or exponent.
     /// Any other number becomes the nearest double, or `None` if it is too large for one.
     pub(crate) fn from_json(text: &str) -> Option<Self> {
+        if text.len() > TEXT_BYTES_MAX {
+            return None;
+        }
         let integer = text.parse().ok().and_then(Self::from_integer);
         integer.or_else(|| Self::from_f64(text.parse().ok()?))
     }

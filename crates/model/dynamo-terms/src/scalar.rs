@@ -9,6 +9,7 @@
 use alloc::vec::Vec;
 
 use crate::Number;
+use crate::json::Json;
 
 /// Only this many bytes of a string are indexed, which bounds the size of an index row.
 pub const STRING_BYTES_MAX: usize = 256;
@@ -34,6 +35,14 @@ pub enum Scalar {
 }
 
 impl Scalar {
+    /// Reads JSON text exactly as a field of a value is read, so that a query matches the same text in a value.
+    /// `None` for invalid JSON, `null`, an object or an array, and for a number that exceeds a double's range or
+    /// 512 characters.
+    #[must_use]
+    pub fn from_json(text: &str) -> Option<Self> {
+        Json::new(text.as_bytes())?.scalar()
+    }
+
     /// The first byte of the encoding.
     pub(crate) fn tag(&self) -> u8 {
         match self {

@@ -47,6 +47,14 @@ fn each_spelling_of_a_value_has_the_same_term() {
 }
 
 #[test]
+fn a_number_of_more_than_512_characters_is_no_scalar() {
+    let one = |zeros: usize| Scalar::from_json(&format!("1{}e-{zeros}", "0".repeat(zeros)));
+    assert_eq!((one(506), one(507)), (Some(1.into()), None));
+    assert_eq!(field_a(format!(r#"{{"a":1{}e-655360}}"#, "0".repeat(65_536))), []);
+    assert_eq!([" true ", "+1", "inf"].map(Scalar::from_json), [Some(true.into()), None, None]);
+}
+
+#[test]
 fn unusual_json_does_not_hide_a_field() {
     let deep = format!(r#"{{"b":{}{},"a":7}}"#, "[".repeat(400_000), "]".repeat(400_000));
     for value in [

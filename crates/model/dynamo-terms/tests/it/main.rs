@@ -1,4 +1,5 @@
 //! The terms of real values, and the laws of their encoding.
+#![cfg(test)]
 
 mod examples;
 mod laws;
