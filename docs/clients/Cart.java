@@ -1,4 +1,4 @@
-// A shopping cart that two devices change at the same time. Needs Java 17.
+// A shopping cart that two devices change at the same time. Needs Java 25.
 //
 //     java Cart.java 127.0.0.1:8101 127.0.0.1:8102
 //     SSL_CERT_FILE=ca.pem java Cart.java https://10.0.0.1:8100 https://10.0.0.2:8100

@@ -1,4 +1,4 @@
-// A shopping cart that two devices change at the same time. Needs Go 1.24.
+// A shopping cart that two devices change at the same time. Needs Go 1.27.
 //
 //	go run cart.go 127.0.0.1:8101 127.0.0.1:8102
 //	SSL_CERT_FILE=ca.pem go run cart.go https://10.0.0.1:8100 https://10.0.0.2:8100

@@ -1,4 +1,4 @@
-"""Keeps a full-text index of a bucket's text values in SQLite. Needs Python 3.10.
+"""Keeps a full-text index of a bucket's text values in SQLite. Needs Python 3.15.
 
     python3 search.py index.db recipes http://127.0.0.1:8101 http://127.0.0.1:8102
     python3 search.py index.db recipes http://127.0.0.1:8101 --find 'tomato OR basil'

@@ -21,9 +21,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 NODES = 3
 QUIC_BASE, HTTP_BASE, REDIS_BASE = 17100, 17200, 17300
@@ -123,7 +121,7 @@ class Reply(NamedTuple):
 
     marker: str
     text: bytes
-    elements: tuple["Reply", ...] = ()
+    elements: tuple[Reply, ...] = ()
 
     def __str__(self) -> str:
         return f"{self.marker}{self.text!r}" + (f"[{' '.join(map(str, self.elements))}]" if self.elements else "")
@@ -291,13 +289,13 @@ def play_watches(seed: int, redis: Callable[[], Client], dynamo: Callable[[], Cl
     return True
 
 
-def wait_for(what: str, attempt: Callable[[], T | None]) -> T:
+def wait_for[T](what: str, attempt: Callable[[], T | None]) -> T:
     deadline = time.monotonic() + PATIENCE_SECONDS
     while time.monotonic() < deadline:
         try:
             if (found := attempt()) is not None:
                 return found
-        except (FileNotFoundError, ConnectionRefusedError):
+        except FileNotFoundError, ConnectionRefusedError:
             pass
         time.sleep(0.02)
     sys.exit(f"gave up waiting for {what}")

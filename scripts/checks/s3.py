@@ -27,7 +27,7 @@ class Outcome:
     seconds: float
     peak_mib: int
 
-    def must(self, code: int, words: str = "") -> "Outcome":
+    def must(self, code: int, words: str = "") -> Outcome:
         if self.code != code or words not in self.text or SECRET in self.text:
             sys.exit(f"expected exit code {code} and `{words}`, got {self.code}:\n{self.text}")
         return self

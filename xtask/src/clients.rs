@@ -9,8 +9,8 @@
 //!
 //! Afterwards, processes contend for [`locks`] during further faults.
 //!
-//! The session stores without locks must also pass during the first kill. The task needs Python 3.10,
-//! Node.js 20, Go 1.26 and PHP 8.1. To try a new release of a library, change its version in
+//! The session stores without locks must also pass during the first kill. The task needs Python 3.15,
+//! Node.js 26, Go 1.27 and PHP 8.1. To try a new release of a library, change its version in
 //! `scripts/checks/clients`, and let npm or Go update the lock file. The task also runs
 //! `scripts/checks/redis_compare.py` and `scripts/checks/redis_compare_scripts.py` briefly; run them by hand for more
 //! rounds.

@@ -13,7 +13,7 @@ use crate::scratch_cluster::Cluster;
 use crate::workspace::{Workspace, must_succeed};
 
 /// Hypothesis generates the requests, so its version decides what a seed finds.
-const TOOLS: [(&str, &str); 2] = [("schemathesis", "4.32.5"), ("hypothesis", "6.178.0")];
+const TOOLS: [(&str, &str); 2] = [("schemathesis", "4.32.5"), ("hypothesis", "6.179.0")];
 const CONFIGURATION: &str = "scripts/checks/schemathesis.toml";
 const HOOKS: &str = "scripts/checks/schemathesis_hooks.py";
 /// The node lives for one run, on loopback.

@@ -15,7 +15,7 @@ use crate::workspace::{must_succeed, output_of};
 const PYTHON: &str = "bin/python";
 /// Succeeds in a Python that can make virtual environments and run the tools. Debian keeps
 /// `ensurepip` in a package of its own.
-const USABLE: &str = "import ensurepip, sys; sys.exit(sys.version_info < (3, 10))";
+const USABLE: &str = "import ensurepip, sys; sys.exit(sys.version_info < (3, 15))";
 
 /// Returns an interpreter that has these packages, each a name and a version. The name of a package
 /// must also be that of its module.
@@ -51,9 +51,9 @@ fn can_import(tools: &Path, modules: &str) -> bool {
 fn install(python: &str, directory: &Path, pinned: &[String]) -> Result<()> {
     if output_of(Command::new(python).args(["-c", USABLE])).is_err() {
         bail!(
-            "Python 3.10 or newer with its module `venv` is missing (to run {}); on Debian or \
-             Ubuntu run `sudo apt-get install -y python3-venv`, elsewhere install the same by its \
-             own name",
+            "Python 3.15 or newer with its module `venv` is missing (to run {}); install it \
+             from https://www.python.org/downloads as `python3`. If Debian or Ubuntu has installed \
+             that version, run `sudo apt-get install -y python3-venv`",
             pinned.join(", ")
         );
     }
@@ -72,7 +72,7 @@ mod tests {
     fn a_missing_python_is_named_with_the_command_that_installs_it() {
         let cache = tempfile::tempdir().unwrap();
         let error = install("/nowhere/python3", cache.path(), &[]).unwrap_err().to_string();
-        assert!(error.contains("Python 3.10 or newer"), "{error}");
+        assert!(error.contains("Python 3.15 or newer"), "{error}");
         assert!(error.contains("`sudo apt-get install -y python3-venv`"), "{error}");
     }
 }

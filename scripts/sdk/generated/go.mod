@@ -1,5 +1,5 @@
 module generated
 
-go 1.24
+go 1.27
 
 require gopkg.in/validator.v2 v2.0.1

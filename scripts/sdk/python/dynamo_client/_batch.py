@@ -32,7 +32,7 @@ class Operation:
     )
 
     @staticmethod
-    def of(key: Key, fields: dict[str, object], is_linearizable: bool) -> "Operation":
+    def of(key: Key, fields: dict[str, object], is_linearizable: bool) -> Operation:
         if not 0 < len(to_bytes(key)) <= KEY_BYTES_MAX:
             raise ValueError(f"a key must have 1 to {KEY_BYTES_MAX} bytes, not {len(to_bytes(key))}")
         given = {name: value for name, value in fields.items() if value is not None}

@@ -7,7 +7,7 @@ from copy import deepcopy
 from dataclasses import KW_ONLY, dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal, TypeVar
 
 from ._batch import Operation, write_all
 from ._cluster import Cluster, Kind, Query, Request
@@ -56,7 +56,7 @@ Condition = Version | Literal["absent", "present"]
 
 
 @dataclass(frozen=True)
-class Entry(Version, Generic[T]):
+class Entry[T](Version):
     """The result of a read. It is false if the key has no value."""
 
     key: str
@@ -85,7 +85,7 @@ class Entry(Version, Generic[T]):
 
 
 @dataclass(frozen=True)
-class Put(Generic[T]):
+class Put[T]:
     """An entry of `put_many`, `commit` or `transact`, with the options of `put`."""
 
     key: Key
@@ -120,7 +120,7 @@ Writes = Mapping[Any, T] | Iterable[tuple[Key, T] | Put[T] | Delete]
 W = TypeVar("W", bound=Writes[Any])
 
 
-class BaseBucket(Keyspace[Entry[T]], Generic[T]):
+class BaseBucket[T](Keyspace[Entry[T]]):
     def __init__(
         self,
         http: Any,
@@ -249,7 +249,7 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
                         "PUT", key, self._encode(value), context=context, only_if=only_if, expiry=expiry
                     )
                     return value
-                except (ConditionFailed, Conflict):  # Other writers were faster, or have added too many siblings.
+                except ConditionFailed, Conflict:  # Other writers were faster, or have added too many siblings.
                     if not (yield from turn.retry(contested)):
                         raise
 
@@ -308,7 +308,7 @@ class BaseBucket(Keyspace[Entry[T]], Generic[T]):
                     if not (yield from turn.retry(written.intersection(failed))):
                         raise
 
-    def _turn(self, keys: Iterable[str]) -> "closing[Turn]":
+    def _turn(self, keys: Iterable[str]) -> closing[Turn]:
         return closing(Turn(self._http.pool(), self.name, keys, self._cluster.retry_for))
 
     def _snapshot(self, keys: list[Key]) -> Steps[list[Entry[T]]]:
@@ -430,13 +430,13 @@ def write_many(bucket: Keyspace[Any], operations: list[Operation], idempotency_k
     return results
 
 
-def _key_list(keys: Iterable[T]) -> list[T]:
+def _key_list[T](keys: Iterable[T]) -> list[T]:
     if isinstance(keys, str | bytes) or not isinstance(keys, Iterable):
         raise TypeError(f"keys must be a list, not {type(keys).__name__}")
     return list(keys)
 
 
-def _conditional(writes: Writes[T], read: Mapping[str, Version]) -> list[Put[T] | Delete | Check]:
+def _conditional[T](writes: Writes[T], read: Mapping[str, Version]) -> list[Put[T] | Delete | Check]:
     """Makes `writes` depend on every key in `read`. Without writes, there is nothing to commit."""
     check("the result of the change function", writes, Iterable, "a mapping or a list of writes")
     operations: list[Put[T] | Delete | Check] = []
@@ -476,7 +476,7 @@ def _expiry(ttl: Duration | None) -> Query:
     return {} if ttl is None else {"expiry_ms": milliseconds(ttl)}
 
 
-def _kept_expiry(entry: Entry[T]) -> Query:
+def _kept_expiry[T](entry: Entry[T]) -> Query:
     """Without `never`, the bucket's default expiry would apply to a value that had none."""
     return {"expires_at": entry.expires_at.isoformat() if entry.expires_at else "never"}
 

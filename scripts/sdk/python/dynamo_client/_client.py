@@ -6,7 +6,7 @@ import ssl
 from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from os import PathLike
-from typing import TYPE_CHECKING, TypeVar
+from typing import Self, TypeVar
 
 import httpx
 
@@ -19,9 +19,6 @@ from ._lock import Lock, hold, hold_async
 from ._pool import Connections
 from ._steps import Async, Sync
 from ._typed import AsyncTypedBucket, TypedBucket
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 T = TypeVar("T")
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from numbers import Number
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 from urllib.parse import quote
 
 T = TypeVar("T")
@@ -23,7 +23,7 @@ class Stop(Protocol):
 
 
 @dataclass(frozen=True)
-class Codec(Generic[T]):
+class Codec[T]:
     """Converts between an application's values and stored bytes."""
 
     content_type: str
@@ -73,7 +73,7 @@ def milliseconds(duration: Duration) -> int:
 
 
 def to_datetime(text: str) -> datetime:
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+    return datetime.fromisoformat(text)
 
 
 def to_bytes(text: Key) -> bytes:

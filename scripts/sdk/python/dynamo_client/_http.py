@@ -47,7 +47,7 @@ class Response:
     content: bytes
 
     @staticmethod
-    def from_httpx(response: httpx.Response) -> "Response":
+    def from_httpx(response: httpx.Response) -> Response:
         return Response(response.status_code, dict(response.headers.items()), response.content)
 
 
@@ -141,14 +141,14 @@ class SyncConnection(Connection):
 
 class AsyncConnection(Connection, asyncio.Protocol):
     _transport: Any = None
-    _waiter: "asyncio.Future[bool] | None" = None
+    _waiter: asyncio.Future[bool] | None = None
     _error: Exception | None = None
     _is_full = False
     _is_lost = False
 
     @property
     def is_reusable(self) -> bool:
-        # In Python 3.10, a TLS transport does not report that its socket has closed.
+        # A TLS transport may report late that its socket has closed.
         return not self._transport.is_closing() and self._socket.fileno() >= 0 and super().is_reusable
 
     def close(self) -> None:

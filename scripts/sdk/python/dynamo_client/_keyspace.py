@@ -7,7 +7,7 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from numbers import Real
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal, TypeVar
 from urllib.parse import unquote_to_bytes
 
 from ._cluster import Cluster, Query, Request
@@ -16,7 +16,6 @@ from ._pool import Lane
 from ._steps import Emit, Steps, Stream, operation, stream
 
 T = TypeVar("T")
-E = TypeVar("E")
 Order = Literal["asc", "desc", "ring"]
 
 BATCH_KEYS = 300  # Even the longest keys, fully escaped, then fit into a request of 2 MiB.
@@ -37,7 +36,7 @@ class Changes:
 
 
 @dataclass(frozen=True)
-class Page(Generic[E]):
+class Page[E]:
     """A page of a range."""
 
     entries: list[E]
@@ -45,7 +44,7 @@ class Page(Generic[E]):
     """URL-safe. Pass it with the same range to get the next page. None if the range has ended."""
 
 
-class Keyspace(ABC, Generic[E]):
+class Keyspace[E](ABC):
     def __init__(self, http: Any, cluster: Cluster, name: str, quorum: Query) -> None:
         self.name = name
         self._http = http

@@ -213,7 +213,7 @@ async def hold_async(driver: Async, lock: Lock, wait: Duration | None, stop: Sto
         raise RuntimeError("a lock needs asyncio, and cannot be held on trio")
     try:
         await driver._run(lock._acquire(wait, stop))
-    except (Exception, asyncio.CancelledError):
+    except Exception, asyncio.CancelledError:
         await release()
         raise
     keeper = asyncio.create_task(keep())

@@ -15,7 +15,7 @@ from contextlib import aclosing, closing
 from dataclasses import dataclass
 from functools import wraps
 from types import MethodType
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar, cast, overload
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
 
 import httpx
 
@@ -46,19 +46,19 @@ class Wait:
 class Spawn:
     """Runs steps in a background thread or task."""
 
-    steps: "Steps[object]"
+    steps: Steps[object]
     must_finish: bool = False
     """Whether closing the client waits for the steps."""
 
 
 @dataclass
-class Emit(Generic[T]):
+class Emit[T]:
     item: T
 
 
 Step = Send | Sleep | Wait | Spawn
 Steps = Generator[Step, Any, T]
-Stream = Generator[Step | Emit[T], Any, None]
+Stream = Generator[Step | Emit[T], Any]
 
 
 class Sync:
@@ -166,7 +166,6 @@ class Async:
             case Sleep(seconds):
                 await asyncio.sleep(seconds)
             case Wait(ticket, seconds):
-                # Before Python 3.12, `asyncio.wait_for` can swallow a cancellation.
                 timer = asyncio.get_running_loop().call_later(seconds, ticket.set)
                 try:
                     await ticket.wait()
@@ -208,8 +207,8 @@ class Async:
                 raise RuntimeError("the transport belongs to another event loop; create one for each loop") from error
             raise
 
-    def _spawn(self, steps: Steps[T], must_finish: bool) -> "asyncio.Task[T]":
-        def finish(task: "asyncio.Task[T]") -> None:
+    def _spawn(self, steps: Steps[T], must_finish: bool) -> asyncio.Task[T]:
+        def finish(task: asyncio.Task[T]) -> None:
             del background[task]
             if not task.cancelled() and (error := task.exception()):
                 _report(self._http, error)
@@ -240,7 +239,7 @@ def _report(connections: Connections, error: BaseException) -> None:
         log.debug("the background request's error", exc_info=error)
 
 
-def _next_item(steps: Stream[T]) -> Steps[Emit[T] | None]:
+def _next_item[T](steps: Stream[T]) -> Steps[Emit[T] | None]:
     try:
         step = next(steps)
         while not isinstance(step, Emit):
@@ -250,7 +249,7 @@ def _next_item(steps: Stream[T]) -> Steps[Emit[T] | None]:
     return step
 
 
-class operation(Generic[P, T]):
+class operation[**P, T]:
     def __init__(self, steps: Callable[Concatenate[Any, P], Steps[T]]) -> None:
         self._method = wraps(steps)(lambda owner, *args, **kwargs: owner._run(steps(owner, *args, **kwargs)))
 
@@ -262,7 +261,7 @@ class operation(Generic[P, T]):
         return self._method if instance is None else MethodType(self._method, instance)
 
 
-class stream(Generic[P, T]):
+class stream[**P, T]:
     def __init__(self, steps: Callable[Concatenate[Any, P], Stream[T]]) -> None:
         self._method = wraps(steps)(lambda owner, *args, **kwargs: owner._iterate(steps(owner, *args, **kwargs)))
 

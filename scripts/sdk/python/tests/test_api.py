@@ -8,14 +8,13 @@ import time
 import unittest
 from contextlib import suppress
 from datetime import timedelta
-from typing import Any
+from typing import Any, assert_type
 from unittest.mock import Mock, patch
 
 import dynamo_client as dynamo
 import httpx
 from dynamo_client import BYTES, JSON, TEXT, AsyncClient, Check, Client, Delete, Put
 from real_nodes import CA, NODES, PATIENT, TOKEN, union, until
-from typing_extensions import assert_type
 
 TLS = ssl.create_default_context(cafile=CA)
 ODD_KEYS = ["a/../b", "b", ".", "..", "%2F", "/", "a b+c?d#e&f", "ключ 💀", "\0\n", "\udcff"]

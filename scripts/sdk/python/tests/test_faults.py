@@ -30,7 +30,7 @@ class Workload:
                 self.acknowledged.add(item)
             except OutcomeUnknown:
                 self.unknown.add(item)
-            except (Unavailable, ConditionFailed):
+            except Unavailable, ConditionFailed:
                 pass  # `verify` fails if the item was stored.
 
     def make_progress(self) -> None:

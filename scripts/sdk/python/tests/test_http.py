@@ -185,7 +185,7 @@ class Asyncio(Blocking):
 
     def test_a_closed_socket_is_not_reused_even_if_its_transport_seems_open(self) -> None:
         connection = AsyncConnection(f"https://{self.address}", ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
-        connection.connection_made(Mock(is_closing=lambda: False))  # Like TLS in Python 3.10 after a reset.
+        connection.connection_made(Mock(is_closing=lambda: False))
         with socket.socket() as connection._socket:
             pass
         self.assertFalse(connection.is_reusable)
@@ -208,9 +208,8 @@ class Asyncio(Blocking):
         ):
             self.assertEqual(self.finish(self.bucket(f"localhost:{port}").get("k")).value, b"ok")
 
-    @unittest.skipUnless(hasattr(asyncio, "eager_task_factory"), "needs Python 3.12")
     def test_tasks_may_be_eager(self) -> None:
-        self.loop.set_task_factory(vars(asyncio)["eager_task_factory"])
+        self.loop.set_task_factory(asyncio.eager_task_factory)
         for address in (self.address, self.address.replace("127.0.0.1", "localhost")):
             self.script.append(send(SUCCESS))
             self.assertEqual(self.finish(self.bucket(address).get("k")).value, b"ok")
