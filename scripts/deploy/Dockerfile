@@ -1,7 +1,7 @@
 # From the top of the tree: docker build -f scripts/deploy/Dockerfile -t localhost/dynamo .
 # `cargo xtask image` makes the last stage alone, from programs that it builds outside a container.
 
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends libclang-dev \
     && rustup component add clippy rustfmt

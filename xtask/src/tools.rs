@@ -11,9 +11,9 @@ use crate::workspace::{Workspace, must_succeed};
 /// A tool's name and version.
 type Tool = (&'static str, &'static str);
 
-pub(crate) const CARGO_DEB: Tool = ("cargo-deb", "3.7.0");
-/// The tool must understand the toolchain's JSON. This version reads that of Rust 1.95.
-pub(crate) const CARGO_SEMVER_CHECKS: Tool = ("cargo-semver-checks", "0.48.0");
+pub(crate) const CARGO_DEB: Tool = ("cargo-deb", "3.8.0");
+/// The tool must understand the toolchain's JSON. This version reads that of Rust 1.100.
+pub(crate) const CARGO_SEMVER_CHECKS: Tool = ("cargo-semver-checks", "0.51.0");
 
 /// Variables that would make Cargo build a tool for another machine, or leave files elsewhere.
 const MISLEADING: [&str; 3] = ["CARGO_BUILD_TARGET", "CARGO_BUILD_TARGET_DIR", "CARGO_TARGET_DIR"];

@@ -12,7 +12,7 @@ from node_client import Client
 TOKEN = "a-token-for-this-check"
 OWN_TOKEN = {"$(openssl rand -hex 16)": TOKEN}
 KEY = "/v1/kv/carts/alice"
-BASE_IMAGE = "docker.io/library/rust:1.95-bookworm"
+BASE_IMAGE = "docker.io/library/rust:1.100-bookworm"
 BASE_VARIABLES = "PATH=/cargo/bin:/usr/sbin:/usr/bin CARGO_HOME=/cargo RUSTUP_HOME=/rustup CARGO_NET_OFFLINE=true"
 BUILD_SECONDS_MAX = 2 * 3600
 

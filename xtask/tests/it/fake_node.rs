@@ -22,7 +22,9 @@ fn main() -> Outcome {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let (command, rest) = arguments.split_first().ok_or("init or run")?;
     let options: BTreeMap<&str, &str> = rest
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| (pair[0].trim_start_matches("--"), pair[1].as_str()))
         .collect();
     match command.as_str() {

@@ -32,7 +32,6 @@ pub use dynamo_bulk::clock;
 pub use dynamo_import::import_file;
 
 /// Runs the command line; the process ends with what this returns.
-#[must_use]
 pub fn run() -> ExitCode {
     let arguments = Arguments::try_parse().unwrap_or_else(|error| exit_with(&error));
     tracing_subscriber::fmt()

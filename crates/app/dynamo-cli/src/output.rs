@@ -20,7 +20,6 @@ pub const CONDITION_FAILED: u8 = 7;
 pub const CHANGES_LOST: u8 = 8;
 
 /// Prints an error with its causes; the process ends with [`FAILED`].
-#[must_use]
 pub fn failure(error: &anyhow::Error) -> ExitCode {
     // If the program that reads the output has ended, there is nobody to tell.
     let pipe_closed = |cause: &(dyn std::error::Error + 'static)| {

@@ -99,6 +99,7 @@ pub(crate) fn read_certificates(
     found.ok().filter(|found| !found.is_empty()).ok_or(CertificateError::Certificate)
 }
 
+#[expect(deprecated, reason = "ring is the only provider; docs/internals/dependencies.md says why")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     // Prefer AES-128, as the links between nodes do: it is faster than AES-256, and strong enough.

@@ -52,9 +52,9 @@ pub fn client_config() -> io::Result<ClientConfig> {
     if let Some(error) = loaded.errors.pop().filter(|_| loaded.certs.is_empty()) {
         return Err(io::Error::other(format!("cannot read the trusted certificates: {error}")));
     }
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = crate::certificate::provider();
     let verifier = Verifier::new(loaded.certs, provider.signature_verification_algorithms);
-    Ok(ClientConfig::builder_with_provider(Arc::new(provider))
+    Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .dangerous()
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_self_signed_certificate_must_be_trusted_valid_and_not_for_another_host() {
         let (named, nameless) = (self_signed(&["cache.test"]), self_signed(&[]));
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = crate::certificate::provider().signature_verification_algorithms;
         let verifier = Verifier::new(vec![named.clone(), nameless.clone()], algorithms);
         let accepts = |certificate: &CertificateDer<'_>, host: &str, year: u64| {
             let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_557_600));

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
@@ -100,7 +99,7 @@ pub(crate) struct DiallerVerifier {
 
 impl DiallerVerifier {
     pub(crate) fn new(trust: &Trust) -> Result<Self, VerifierBuilderError> {
-        let provider = ring::default_provider().into();
+        let provider = crate::tls::provider();
         let standard = WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), provider);
         Ok(Self { standard: standard.build()?, trust: trust.clone() })
     }
@@ -161,7 +160,7 @@ fn find_authority(
     now: UnixTime,
     usage: KeyUsage,
 ) -> Result<[u8; 32], webpki::Error> {
-    let algorithms = ring::default_provider().signature_verification_algorithms.all;
+    let algorithms = crate::tls::provider().signature_verification_algorithms.all;
     let roots = &trust.roots.roots;
     let path = own.verify_for_usage(algorithms, roots, issuers, now, usage, None, None)?;
     Ok(authority_digest(path.anchor()))

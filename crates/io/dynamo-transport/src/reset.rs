@@ -65,7 +65,7 @@ impl ConnectionIdGenerator for ConnectionIds {
 /// Bytes from the system's source of randomness.
 pub(crate) fn random_bytes<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    rustls::crypto::ring::default_provider()
+    crate::tls::provider()
         .secure_random
         .fill(&mut bytes)
         .expect("the system has randomness: TLS could not have started without");

@@ -59,7 +59,8 @@ pub(crate) enum TlsError {
 
 const QUIC_NEEDS_AES: &str = "the provider has TLS13_AES_128_GCM_SHA256, which QUIC starts with";
 
-fn provider() -> Arc<CryptoProvider> {
+#[expect(deprecated, reason = "ring is the only provider; docs/internals/dependencies.md says why")]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     // Prefer AES-128: it is more than a third faster than AES-256, and strong enough.
     provider.cipher_suites.sort_by_key(|s| s.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);

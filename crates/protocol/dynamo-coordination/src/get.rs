@@ -59,7 +59,7 @@ pub struct Get {
     /// Index of the next node to ask, in `plan.replicas` followed by `plan.fallbacks`.
     next: usize,
     /// Nodes that still owe an answer, or a part of one.
-    waiting: SmallVec<[NodeId; 4]>,
+    waiting: SmallVec<NodeId, 4>,
     /// Replicas with a damaged row or an incomplete partition. They do not count as answers, and
     /// repair sends them everything.
     unsure: Vec<NodeId>,

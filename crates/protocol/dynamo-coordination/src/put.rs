@@ -209,7 +209,7 @@ impl Tally {
 pub struct PutAcknowledgements {
     sets: Vec<ReplicaSet>,
     /// The w of each set.
-    needed: SmallVec<[u8; 2]>,
+    needed: SmallVec<u8, 2>,
     strict: bool,
     stand_in_at: Option<Instant>,
     deadline: Instant,
@@ -220,7 +220,7 @@ pub struct PutAcknowledgements {
     degradation: Degradation,
     met: QuorumMet,
     /// At most one own copy and one hint for each member.
-    states: SmallVec<[(Placement, CopyState); 4]>,
+    states: SmallVec<(Placement, CopyState), 4>,
     /// Members for which the machine has requested a fallback, whether or not one was found.
     stood_in: BTreeSet<NodeId>,
     /// The members in `stood_in` for which no fallback was left.
@@ -455,8 +455,8 @@ impl PutAcknowledgements {
 
     /// One copy for each member, preferring its own copy over a hint. `with_pending` includes
     /// copies that may still arrive.
-    fn copies(&self, with_pending: bool) -> SmallVec<[Copy; 4]> {
-        let mut copies = SmallVec::<[Copy; 4]>::new();
+    fn copies(&self, with_pending: bool) -> SmallVec<Copy, 4> {
+        let mut copies = SmallVec::<Copy, 4>::new();
         for (placement, state) in &self.states {
             let synced = match *state {
                 CopyState::Stored { synced } => synced,

@@ -84,7 +84,8 @@ fn describe() -> OpenApi {
 
 fn add_common_parts(operation: &mut Operation, needs: Option<Permission>) {
     add_problems(operation, &PROBLEMS);
-    if operation.parameters.iter().flatten().any(|parameter| parameter.name == "If-Match") {
+    let mut parameters = operation.parameters.iter().flatten();
+    if parameters.any(|it| matches!(it, RefOr::T(parameter) if parameter.name == "If-Match")) {
         add_versions(operation);
     }
     if let Some(needs) = needs {
@@ -96,16 +97,17 @@ fn add_common_parts(operation: &mut Operation, needs: Option<Permission>) {
     for (_, response) in operation.responses.responses.range_mut("400".to_owned()..) {
         if let RefOr::T(response) = response {
             let schema = Ref::from_schema_name(ProblemBody::name());
-            response.content.insert(PROBLEM.to_owned(), Content::new(Some(schema)));
+            response.content.insert(PROBLEM.to_owned(), RefOr::T(Content::new(Some(schema))));
         }
     }
 }
 
 fn add_deadline(operation: &mut Operation) {
-    operation.parameters.get_or_insert_default().extend(parameters::Deadline::into_params(|| None));
+    let deadline = parameters::Deadline::into_params(|| None).into_iter().map(RefOr::T);
+    operation.parameters.get_or_insert_default().extend(deadline);
     let about = "With Dynamo-Deadline: the cluster time, in milliseconds since 1970.";
-    let time = HeaderBuilder::new().schema(schemas::number(0, u64::MAX)).description(Some(about));
-    let time = time.build();
+    let time = HeaderBuilder::new().schema(Some(schemas::number(0, u64::MAX)));
+    let time = RefOr::T(time.description(Some(about)).build());
     for response in operation.responses.responses.values_mut() {
         if let RefOr::T(response) = response {
             response.headers.insert("Dynamo-Time".into(), time.clone());
@@ -118,7 +120,7 @@ fn add_versions(operation: &mut Operation) {
     add_problems(operation, &[412, 501]);
     let header = |schema: ObjectBuilder, about: &str| {
         let about = format!("If the key has a value in a linearizable bucket: {about}.");
-        HeaderBuilder::new().schema(schema).description(Some(about)).build()
+        RefOr::T(HeaderBuilder::new().schema(Some(schema)).description(Some(about)).build())
     };
     for status in ["200", "204", "304", "412"] {
         let Some(RefOr::T(response)) = operation.responses.responses.get_mut(status) else {

@@ -29,7 +29,7 @@ impl Budget {
     pub(crate) fn spend(self, bytes: usize, advice: &str) -> Result<(), Error> {
         let spent = self.0.unwrap_or_default();
         let add = |before: usize| before.checked_add(bytes).filter(|sum| *sum <= BYTES_MAX);
-        let added = spent.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let added = spent.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         added.map(drop).map_err(|_| too_much_work(BYTES_MAX, advice))
     }
 

@@ -137,7 +137,7 @@ impl Amount {
     fn add(&self, amount: usize, held: usize) -> bool {
         let update =
             |taken: usize| taken.checked_add(amount).filter(|sum| self.limit.allows(*sum, held));
-        if self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update).is_err() {
+        if self.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, update).is_err() {
             return false;
         }
         let fits = self.whole.as_ref().is_none_or(|whole| whole.0.add(amount, held));

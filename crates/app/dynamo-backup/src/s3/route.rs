@@ -46,7 +46,7 @@ impl Route {
         let [http, https, no] = ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"].map(variable);
         // The library would pass over a value that it cannot parse, and connect directly.
         for (name, value) in [("HTTP_PROXY", &http), ("HTTPS_PROXY", &https)] {
-            let alone = Matcher::builder().http(value.clone()).build();
+            let alone = Matcher::builder().http(value.clone()).build_lossy();
             let is_url = alone.intercept(&Uri::from_static("http://server")).is_some();
             ensure!(value.is_empty() || is_url, "{name} is not a URL such as http://HOST:PORT");
             // It would take a part of such a password for the host, which messages show.
@@ -60,7 +60,7 @@ impl Route {
         tcp.set_connect_timeout(Some(connect_timeout));
         Ok(Self {
             tcp,
-            proxies: Arc::new(Matcher::builder().http(http).https(https).no(no).build()),
+            proxies: Arc::new(Matcher::builder().http(http).https(https).no(no).build_lossy()),
         })
     }
 

@@ -68,7 +68,7 @@ fn try_databases(server: &mut Server) -> anyhow::Result<Option<Vec<u32>>> {
     let tries = (0..DATABASES_TRIED_MAX).flat_map(|number| [select(number), cmd("DBSIZE")]);
     let replies = server.ask(tries.chain([select(server.database())]))?;
     let mut filled = Vec::new();
-    for (number, pair) in (0..).zip(replies.chunks_exact(2)) {
+    for (number, pair) in (0..).zip(replies.as_chunks::<2>().0) {
         match (parse::<()>(pair[0].clone()), parse::<u64>(pair[1].clone())) {
             (Ok(()), Ok(keys)) => filled.extend((keys > 0).then_some(number)),
             _ if number == 0 => return Ok(None),

@@ -183,7 +183,7 @@ fn names(kind: Kind) -> (&'static str, &'static str) {
 /// Gathers the items of all pages. Returns `None` if there are none.
 fn contents(kind: Kind, items: Vec<Bytes>) -> anyhow::Result<Option<Contents>> {
     let Some(first) = items.first() else { return Ok(None) };
-    let pairs = items.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone()));
+    let pairs = items.as_chunks::<2>().0.iter().map(|pair| (pair[0].clone(), pair[1].clone()));
     let scored = |(member, score): (Bytes, Bytes)| {
         Some((member, Score::new(str::from_utf8(&score).ok()?.parse().ok()?)?))
     };

@@ -73,6 +73,7 @@ impl Connection {
     pub(crate) fn try_open_tls(address: SocketAddr, authority: &Path) -> std::io::Result<Self> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(authority).unwrap()).unwrap();
+        #[expect(deprecated, reason = "it takes ring, the only provider in the tree")]
         let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         let mut tls = ClientConnection::new(config.into(), address.ip().into()).unwrap();
         let mut socket = Self::try_open(address)?.stream;

@@ -92,8 +92,7 @@ impl Cluster {
             );
         }
         update.options = self.draw_options(client, true);
-        let goal =
-            Goal::Update { key: number, request: Some(request).filter(|_| !update.is_read()) };
+        let goal = Goal::Update { key: number, request: (!update.is_read()).then_some(request) };
         self.begin(client, goal, Request::Update(update));
         true
     }

@@ -26,6 +26,7 @@ pub(crate) async fn connect(
     let mut roots = RootCertStore::empty();
     let authority = world.authority.certificate_pem().as_bytes();
     roots.add(CertificateDer::from_pem_slice(authority).unwrap()).unwrap();
+    #[expect(deprecated, reason = "nodes use this provider")]
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&TLS13])
         .unwrap()

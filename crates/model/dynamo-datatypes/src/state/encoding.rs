@@ -192,7 +192,7 @@ impl Output {
 
 struct Input<'a> {
     reader: Reader<'a>,
-    dots: SmallVec<[Dot; 4]>,
+    dots: SmallVec<Dot, 4>,
 }
 
 impl Input<'_> {

@@ -23,8 +23,8 @@ where
     T: Flat + for<'a> Serialize<LowSerializer<&'a mut Vec<u8>, SubAllocator<'a>, Error>>,
 {
     let mut buffer = head.begin(kind, size_of::<T::Archived>() + flat.indirect_bytes());
-    let mut scratch: SmallVec<[_; 64]> =
-        SmallVec::from_elem(MaybeUninit::uninit(), flat.scratch_bytes());
+    let mut scratch: SmallVec<_, 64> =
+        smallvec::from_elem(MaybeUninit::uninit(), flat.scratch_bytes());
     low::to_bytes_in_with_alloc::<_, _, Error>(flat, &mut buffer, SubAllocator::new(&mut scratch))
         .expect("a buffer takes any flat value below 2 GiB");
     buffer.into()

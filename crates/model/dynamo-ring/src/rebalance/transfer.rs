@@ -39,13 +39,13 @@ fn most_demanding(table: &Table<'_>, row: usize, wanted: &[u32]) -> Option<usize
     };
     let mut best = None;
     let mut best_rank = None;
-    for member in 0..table.member_count() {
+    for (member, zone) in zones.of_member[..table.member_count()].iter().enumerate() {
         let deficit = table.deficit(member);
         if deficit == 0 {
             continue;
         }
         let own = u64::from(deficit) * u64::from(COMMON_MULTIPLE);
-        let demand = (urgency(zones.of_member[member]).max(own), deficit);
+        let demand = (urgency(*zone).max(own), deficit);
         if best_rank.is_some_and(|(least, _, _)| demand < least)
             || !table.may_replace(row, table.vacant(), member)
         {

@@ -32,7 +32,7 @@ impl Interval {
 }
 
 /// The inline part has room for one interval of each of three replicas.
-pub(super) type List = SmallVec<[Interval; 3]>;
+pub(super) type List = SmallVec<Interval, 3>;
 
 /// Sorted, disjoint and never adjacent. Equality and hashes ignore the division into chunks.
 pub(super) enum Intervals {
@@ -122,7 +122,7 @@ impl Intervals {
         len -= chunk.len();
         // If the new interval reaches later chunks, it covers all but the last of them.
         if after > at + 1 {
-            chunk.extend_from_slice(&chunks[after - 1]);
+            chunk.extend(&chunks[after - 1]);
             len -= chunks.drain(at + 1..after).map(|gone| gone.len()).sum::<usize>();
         }
         insert_into(&mut chunk, new);
@@ -146,7 +146,7 @@ fn chunk_reaching(chunks: &[List], point: (ActorId, u64)) -> usize {
 }
 
 fn half_full_chunks(list: &[Interval]) -> impl Iterator<Item = List> {
-    list.chunks(CHUNK_MAX / 2).map(List::from_slice)
+    list.chunks(CHUNK_MAX / 2).map(List::from)
 }
 
 fn insert_into(list: &mut List, new: Interval) {
@@ -172,7 +172,7 @@ impl Clone for Intervals {
     fn clone(&self) -> Self {
         Self::Flat(match self {
             // A `SmallVec` clones item by item, and rounds its capacity up to a power of two.
-            Self::Flat(list) => List::from_slice(list),
+            Self::Flat(list) => List::from(&list[..]),
             Self::Chunked { chunks, .. } => List::from_vec(chunks.concat()),
         })
     }

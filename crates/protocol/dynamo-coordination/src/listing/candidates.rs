@@ -23,7 +23,7 @@ pub(super) struct Candidate {
     pub(super) record: Record,
     pub(super) partition: PartitionId,
     /// The replicas whose own record has a value.
-    holders: SmallVec<[NodeId; 2]>,
+    holders: SmallVec<NodeId, 2>,
     is_read_again: bool,
     /// Whether the records had different versions or values, or may come from two configurations.
     pub(super) may_differ: bool,

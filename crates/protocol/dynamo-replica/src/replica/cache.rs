@@ -54,7 +54,7 @@ pub(super) struct RowCache {
 }
 
 /// A short name is stored inline, so a look-up finds it without another miss of the processor's cache.
-type Name = SmallVec<[u8; 32]>;
+type Name = SmallVec<u8, 32>;
 
 #[derive(Debug)]
 struct Entry {
@@ -316,7 +316,7 @@ impl Entry {
 fn joined(name: &ObjectName) -> Name {
     let parts = [&name.bucket.as_bytes()[..], b"/", &name.key.as_bytes()[..]];
     let mut joined = Name::with_capacity(parts.iter().map(|part| part.len()).sum());
-    parts.iter().for_each(|part| joined.extend_from_slice(part));
+    parts.iter().for_each(|part| joined.extend_from_slice_copy(part));
     joined
 }
 

@@ -48,7 +48,7 @@ use crate::trace::TypeTrace;
 pub use updates::LocalUpdate;
 
 /// The answers of a turn. Only a hot key has several.
-pub(super) type Awaiting = SmallVec<[ReplyTo; 1]>;
+pub(super) type Awaiting = SmallVec<ReplyTo, 1>;
 
 /// One turn, and all that its jobs may use.
 pub(super) struct Turn<'a> {
@@ -84,7 +84,7 @@ pub(super) struct TurnResult {
     /// Whether a version arrived that this copy had lost.
     pub(super) lost: bool,
     /// The versions for the journal.
-    pub(super) entries: SmallVec<[JournalEntry; 1]>,
+    pub(super) entries: SmallVec<JournalEntry, 1>,
     /// The contexts to add to the horizon.
     pub(super) collected: Option<DotSet>,
     pub(super) durability: Durability,

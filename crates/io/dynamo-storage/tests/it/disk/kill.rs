@@ -29,7 +29,7 @@ fn child() {
     let engine = RocksDbEngine::open(&options(Path::new(&directory))).unwrap();
     let first =
         (0..).find(|number: &u32| engine.get(ROWS, &number.to_be_bytes()).unwrap().is_none());
-    for number in first.unwrap().. {
+    for number in first.unwrap()..u32::MAX {
         let mut batch = Batch::new();
         batch.put(ROWS, number.to_be_bytes().to_vec(), "written");
         batch.put(OBJECTS, number.to_be_bytes().to_vec(), value(number));

@@ -37,7 +37,7 @@ pub(crate) struct Operations {
 #[derive(Debug, Default)]
 struct Timer {
     /// Some of them may have ended, or have another timer by now.
-    ids: SmallVec<[OperationId; 2]>,
+    ids: SmallVec<OperationId, 2>,
     /// The ids before this place no longer wait here.
     first: usize,
     /// How many still wait for this moment; never 0.

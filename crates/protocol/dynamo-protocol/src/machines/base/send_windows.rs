@@ -55,7 +55,7 @@ struct Piece {
 }
 
 /// The pieces of one answer. Only a large record with siblings has several.
-pub(crate) type Outcomes = SmallVec<[ReadOutcome; 1]>;
+pub(crate) type Outcomes = SmallVec<ReadOutcome, 1>;
 
 /// The fields of a [`ReplicaReadReply`] that all pieces of one answer share.
 pub(crate) struct ReplyHeader {

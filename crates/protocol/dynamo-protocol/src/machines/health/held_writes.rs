@@ -52,7 +52,7 @@ impl HeldWrites {
             }
             !writes.is_empty()
         });
-        self.earliest_deadline = Some(earliest).filter(|_| !self.is_empty());
+        self.earliest_deadline = (!self.is_empty()).then_some(earliest);
         released
     }
 }

@@ -15,7 +15,6 @@ use dynamo_types::{
     BucketKind, Bytes, Format, Instant, NodeId, ObjectName, PartitionId, Position, RequestId,
 };
 use dynamo_versioning::{EncodedRecord, Record};
-use smallvec::smallvec;
 
 use super::{Asker, Holder, PEER_READS_MAX};
 use crate::effect::{Column, Effect, Lane, LoadId};
@@ -151,9 +150,9 @@ impl Holder<'_> {
         let mut pending = self.pending_read(Asker::Peer(from), position, question, deadline);
         pending.base = base;
         if !is_cancelled && self.is_read_stale(&pending) {
-            self.answer_read(pending, smallvec![ReadOutcome::Stale]);
+            self.answer_read(pending, Outcomes::from([ReadOutcome::Stale]));
         } else if is_cancelled || self.state.reads.len() >= PEER_READS_MAX {
-            self.answer_read(pending, smallvec![ReadOutcome::Overloaded]);
+            self.answer_read(pending, Outcomes::from([ReadOutcome::Overloaded]));
         } else {
             self.load(pending);
         }
@@ -255,7 +254,7 @@ impl Holder<'_> {
             LoadedRow::Failed => {
                 self.base.counters.loads_failed += 1;
                 // A failed disk read is reported as overload, so it does not cause a degraded read.
-                return self.answer_read(read, smallvec![ReadOutcome::Overloaded]);
+                return self.answer_read(read, Outcomes::from([ReadOutcome::Overloaded]));
             }
         }
         hints.intended.remove(0);
@@ -269,7 +268,7 @@ impl Holder<'_> {
             pieces(core::mem::take(&mut hints.found), read.question.value_bytes_max)
         } else {
             // Only a replica may say that a key is missing (history 14).
-            smallvec![ReadOutcome::NoHint]
+            Outcomes::from([ReadOutcome::NoHint])
         };
         self.answer_read(read, outcomes)
     }
@@ -288,7 +287,7 @@ impl Holder<'_> {
         }
         // The partition configuration may have changed during the read.
         if self.is_read_stale(&read) {
-            return self.answer_read(read, smallvec![ReadOutcome::Stale]);
+            return self.answer_read(read, Outcomes::from([ReadOutcome::Stale]));
         }
         if read.hints.is_some() {
             return self.hint_loaded(read, &row);
@@ -300,14 +299,14 @@ impl Holder<'_> {
             LoadedRow::Absent | LoadedRow::Found(_)
                 if read.question.known.is_some() && !self.is_read_from(read.partition) =>
             {
-                smallvec![ReadOutcome::NoHint]
+                Outcomes::from([ReadOutcome::NoHint])
             }
             // An incomplete copy cannot say what the key holds: it may lack the version that
             // replaced what it has (protocol rule 4).
             LoadedRow::Absent | LoadedRow::Found(_) if !self.is_complete_for(read.partition) => {
-                smallvec![ReadOutcome::Unsure]
+                Outcomes::from([ReadOutcome::Unsure])
             }
-            LoadedRow::Absent => smallvec![ReadOutcome::Missing],
+            LoadedRow::Absent => Outcomes::from([ReadOutcome::Missing]),
             LoadedRow::Found(bytes) if let Some(mut stored) = decode_own_row(&bytes, value) => {
                 let (position, name) = (read.position, &read.question.name);
                 if read.is_cached {
@@ -334,11 +333,11 @@ impl Holder<'_> {
             }
             LoadedRow::Found(_) | LoadedRow::Damaged => {
                 self.base.replica.found_corrupt_row(&read.question.name, &mut self.base.counters);
-                smallvec![ReadOutcome::Unsure]
+                Outcomes::from([ReadOutcome::Unsure])
             }
             LoadedRow::Failed => {
                 self.base.counters.loads_failed += 1;
-                smallvec![ReadOutcome::Overloaded]
+                Outcomes::from([ReadOutcome::Overloaded])
             }
         };
         self.answer_read(read, outcomes).map(|answer| OwnAnswer { cached, ..answer })
@@ -402,7 +401,7 @@ impl Holder<'_> {
             .is_some_and(|request| self.base.replica.is_in_doubt(position, request));
         // A refusal stays one, because any other answer lets a cancellable update run.
         if is_in_doubt && outcomes.as_slice() != [ReadOutcome::Overloaded] {
-            outcomes = smallvec![ReadOutcome::Unsure];
+            outcomes = Outcomes::from([ReadOutcome::Unsure]);
         }
         let settings_version = self.buckets.get(&read.question.name.bucket).version;
         let queue = self.queue();
@@ -470,7 +469,7 @@ impl Holder<'_> {
             }
             CheckVerdict::Newer(record) => pieces(record, u32::MAX),
             CheckVerdict::NewerCollection(record) => pieces(record, 0),
-            CheckVerdict::Unsure => smallvec![ReadOutcome::Unsure],
+            CheckVerdict::Unsure => Outcomes::from([ReadOutcome::Unsure]),
         };
         let until = self.base.now.monotonic + self.base.config.timing.request_timeout;
         let header = ReplyHeader { operation, known: None, settings_version: 0, queue: 0 };
@@ -483,18 +482,18 @@ pub(crate) fn pieces(record: Record, value_bytes_max: u32) -> Outcomes {
     let long = |bytes: usize| u32::try_from(bytes).map_or(true, |bytes| bytes > value_bytes_max);
     if record.siblings().iter().any(|sibling| long(sibling.value_bytes())) {
         let record = record.without_values();
-        return smallvec![ReadOutcome::Piece {
+        return Outcomes::from([ReadOutcome::Piece {
             record,
             without_values: true,
-            at: PiecePlace::ONLY
-        }];
+            at: PiecePlace::ONLY,
+        }]);
     }
     if record.siblings().len() <= 1 || record.value_bytes() <= WHOLE_RECORD_BYTES_MAX {
-        return smallvec![ReadOutcome::Piece {
+        return Outcomes::from([ReadOutcome::Piece {
             record,
             without_values: false,
-            at: PiecePlace::ONLY
-        }];
+            at: PiecePlace::ONLY,
+        }]);
     }
     // The limit on siblings keeps their number far below `u16::MAX`. If it were ever exceeded, the
     // answer would stay incomplete, but not become wrong.

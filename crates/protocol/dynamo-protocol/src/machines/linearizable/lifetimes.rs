@@ -65,7 +65,7 @@ impl HomeTime {
     pub(super) fn of_put(self, expiry: Expiry) -> End {
         // An absolute deadline from the client is not a duration, so it gets no lifetime.
         let lifetime = match expiry {
-            Expiry::After(lifetime) => Some(lifetime).filter(|_| self.stores_lifetimes),
+            Expiry::After(lifetime) => self.stores_lifetimes.then_some(lifetime),
             Expiry::At(_) | Expiry::Never => None,
         };
         End { expires_at: expiry.moment(self.time.latest), lifetime }

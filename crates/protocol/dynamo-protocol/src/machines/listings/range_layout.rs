@@ -35,7 +35,7 @@ impl RangeLayout {
         // Consecutive partitions with the same tag make the questions shorter.
         partitions.sort_by_key(|id| tags[usize::from(id.0)]);
         let with_replicas = |id| {
-            let mut replicas: SmallVec<[NodeId; 3]> = registers.read_set(id).iter().collect();
+            let mut replicas: SmallVec<NodeId, 3> = registers.read_set(id).iter().collect();
             replicas.sort_unstable();
             (id, replicas)
         };

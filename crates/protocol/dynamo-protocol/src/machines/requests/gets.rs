@@ -15,7 +15,6 @@ use dynamo_types::{
     RequestId,
 };
 use dynamo_versioning::{ClientContext, Dot, Record, Sibling, View};
-use smallvec::smallvec;
 
 use super::Requests;
 use super::intent::WriteIntent;
@@ -23,6 +22,7 @@ use super::operations::{GetOperation, Operation};
 use super::read_batches::GetTerms;
 use super::replication::STALE_MAX;
 use super::settings::GatedReply;
+use crate::machines::base::Outcomes;
 use crate::machines::base::replies::{OVERLOADED, Origin, sibling_reply};
 use crate::machines::holder::{OwnAnswer, pieces};
 use crate::machines::linearizable::{KeyFound, KeyRead};
@@ -358,7 +358,7 @@ impl Requests<'_> {
             CheckVerdict::Newer(record) | CheckVerdict::NewerCollection(record) => {
                 pieces(record, u32::MAX)
             }
-            CheckVerdict::Unsure => smallvec![ReadOutcome::Unsure],
+            CheckVerdict::Unsure => Outcomes::from([ReadOutcome::Unsure]),
         };
         self.own_read_answered(OwnAnswer { operation, outcomes, known: None, cached: None });
     }

@@ -42,7 +42,7 @@ pub(super) struct NewGet {
 #[derive(Debug)]
 pub(super) struct GetTerms {
     /// The reachable replicas, best first.
-    pub(super) replicas: SmallVec<[NodeId; 3]>,
+    pub(super) replicas: SmallVec<NodeId, 3>,
     /// How many of them are asked at the beginning.
     at_once: u8,
     pub(super) needed: u8,
@@ -76,7 +76,7 @@ struct Turn {
 
 impl Turn {
     /// The order of [`Base::ranked`].
-    fn ranked(&mut self, base: &Base, set: ReplicaSet) -> SmallVec<[NodeId; 3]> {
+    fn ranked(&mut self, base: &Base, set: ReplicaSet) -> SmallVec<NodeId, 3> {
         let mut rank_of = |node| {
             self.ranks.get(&node).copied().unwrap_or_else(|| {
                 let rank = base.rank_of(node);
@@ -84,7 +84,7 @@ impl Turn {
                 rank
             })
         };
-        let mut ranked: SmallVec<[_; 3]> =
+        let mut ranked: SmallVec<_, 3> =
             set.iter().filter_map(|node| Some((rank_of(node)?, node))).collect();
         ranked.sort_by_key(|(rank, _)| *rank);
         ranked.iter().map(|(_, node)| *node).collect()

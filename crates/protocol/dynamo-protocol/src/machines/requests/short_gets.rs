@@ -41,7 +41,7 @@ struct ShortGet {
     query: Query,
     terms: GetTerms,
     /// In the order of their arrival. All agree.
-    answers: SmallVec<[(NodeId, EncodedRecord); 3]>,
+    answers: SmallVec<(NodeId, EncodedRecord), 3>,
 }
 
 /// How a short get begins.

@@ -84,10 +84,10 @@ pub(super) fn item_digest(key: &TreeKey, row: &[u8], record: &Record) -> Option<
     if record.is_empty() {
         return None;
     }
-    let mut dots = SmallVec::<[u8; 32]>::with_capacity(record.siblings().len() * 16);
+    let mut dots = SmallVec::<u8, 32>::with_capacity(record.siblings().len() * 16);
     for dot in record.dots() {
-        dots.extend_from_slice(&dot.actor.0.to_be_bytes());
-        dots.extend_from_slice(&dot.counter.to_be_bytes());
+        dots.extend_from_slice_copy(&dot.actor.0.to_be_bytes());
+        dots.extend_from_slice_copy(&dot.counter.to_be_bytes());
     }
     Some(ItemDigest::of(key, row, &dots))
 }

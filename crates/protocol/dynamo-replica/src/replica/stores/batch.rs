@@ -54,7 +54,7 @@ pub(in crate::replica) struct RecordStore {
     pub(in crate::replica) row: StoreWrite,
     pub(in crate::replica) change: RowChange,
     /// The versions that enter the record.
-    pub(in crate::replica) entries: SmallVec<[JournalEntry; 1]>,
+    pub(in crate::replica) entries: SmallVec<JournalEntry, 1>,
     /// The dots that enter a horizon.
     pub(in crate::replica) collected: Option<(PartitionId, DotSet)>,
     pub(in crate::replica) durability: Durability,

@@ -173,7 +173,7 @@ fn named_number(text: &[u8]) -> Option<(f64, usize)> {
 
 /// The character of one `\uXXXX` or of a surrogate pair, and the length of its text.
 fn unicode_escape(text: &[u8]) -> Option<(char, usize)> {
-    let units = text.chunks_exact(6).map_while(|escape| {
+    let units = text.as_chunks::<6>().0.iter().map_while(|escape| {
         escape.strip_prefix(b"\\u")?.iter().try_fold(0, |unit: u16, digit| {
             Some((unit << 4) | char::from(*digit).to_digit(16)? as u16)
         })
