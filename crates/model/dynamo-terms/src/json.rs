@@ -1,98 +1,82 @@
 //! Reads single members of JSON text, without building a tree.
 //!
-//! `serde_json` skips a raw value without recursion and without converting its numbers. Deep nesting or a number
+//! `serde_json` skips an ignored value without recursion and without converting its numbers. Deep nesting or a number
 //! such as `1e999` therefore cannot hide a value's other fields. The library's Cargo features, which any program
-//! may turn on, do not change a result either.
+//! may turn on, do not change a result either. Its `RawValue` would not do, because it refuses some member names.
 
 use alloc::vec;
 use alloc::vec::Vec;
-use core::fmt;
+use core::{fmt, iter};
 
-use serde_core::de::{DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
-use serde_json_alloc::value::RawValue;
+use serde_core::de::{DeserializeSeed, Deserializer, IgnoredAny, Visitor};
+use serde_json_alloc::Deserializer as Parser;
 
 use crate::{Number, STRING_BYTES_MAX, Scalar};
 
 pub(crate) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
+const SPACE: [char; 4] = [' ', '\t', '\r', '\n'];
+
 /// One valid JSON value, without surrounding space.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Json<'a>(&'a RawValue);
+pub(crate) struct Json<'a>(&'a str);
 
 impl<'a> Json<'a> {
     pub(crate) fn new(text: &'a [u8]) -> Option<Self> {
-        serde_json_alloc::from_slice(text).ok().map(Self)
+        let mut rest = str::from_utf8(text).ok()?.trim_matches(SPACE);
+        Self::take(&mut rest).filter(|_| rest.is_empty())
     }
 
     /// The member with each of these names; the last one if a name is repeated, as in JavaScript and Python.
     /// `None` unless this is an object.
     pub(crate) fn members(self, names: &[&str]) -> Option<Vec<Option<Self>>> {
-        self.parser_if('{')?.deserialize_map(Members(names)).ok()
+        let (mut parts, mut found) = (self.parts('{')?, vec![None; names.len()]);
+        while let Some((key, value)) = parts.next().zip(parts.next()) {
+            if let Some(at) = key.string(|key| names.iter().position(|it| it.as_bytes() == key))? {
+                found[at] = Some(value);
+            }
+        }
+        Some(found)
     }
 
     /// The first `limit` elements. `None` unless this is an array.
     pub(crate) fn elements(self, limit: usize) -> Option<Vec<Self>> {
-        self.parser_if('[')?.deserialize_seq(Elements(limit)).ok()
+        Some(self.parts('[')?.take(limit).collect())
     }
 
     /// `None` for `null`, an object, an array, or a number that is too large or too long.
     pub(crate) fn scalar(self) -> Option<Scalar> {
-        if let Some(mut parser) = self.parser_if('"') {
-            let start = |bytes: &[u8]| bytes[..bytes.len().min(STRING_BYTES_MAX)].to_vec();
-            return Text(start).deserialize(&mut parser).ok().map(Scalar::String);
-        }
-        match self.0.get() {
+        match self.0 {
             "true" => Some(true.into()),
             "false" => Some(false.into()),
+            text if text.starts_with('"') => {
+                self.string(|it| Scalar::String(it[..it.len().min(STRING_BYTES_MAX)].to_vec()))
+            }
             other => Number::from_json(other).map(Scalar::Number),
         }
     }
 
-    /// Checks the type first, because the error for a wrong type would copy the whole value.
-    fn parser_if(self, first: char) -> Option<Parser<'a>> {
-        self.0.get().starts_with(first).then(|| Parser::from_str(self.0.get()))
-    }
-}
-
-type Parser<'a> = serde_json_alloc::Deserializer<serde_json_alloc::de::StrRead<'a>>;
-
-struct Members<'a>(&'a [&'a str]);
-
-impl<'de> Visitor<'de> for Members<'_> {
-    type Value = Vec<Option<Json<'de>>>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object")
+    /// Takes one value from the very start of `rest`.
+    fn take(rest: &mut &'a str) -> Option<Self> {
+        let mut values = Parser::from_str(rest).into_iter::<IgnoredAny>();
+        values.next()?.ok()?;
+        let value;
+        (value, *rest) = rest.split_at(values.byte_offset());
+        Some(Self(value))
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
-        let mut found = vec![None; self.0.len()];
-        let position_of = |key: &[u8]| self.0.iter().position(|name| name.as_bytes() == key);
-        while let Some(position) = members.next_key_seed(Text(position_of))? {
-            let value = Json(members.next_value()?);
-            if let Some(position) = position {
-                found[position] = Some(value);
-            }
-        }
-        Ok(found)
-    }
-}
-
-struct Elements(usize);
-
-impl<'de> Visitor<'de> for Elements {
-    type Value = Vec<Json<'de>>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an array")
+    /// The elements of an array, or the keys and values of an object in turn. The text is valid, so its separators
+    /// need no check.
+    fn parts(self, bracket: char) -> Option<impl Iterator<Item = Self>> {
+        let mut rest = self.0.strip_prefix(bracket)?.strip_suffix([']', '}'])?;
+        Some(iter::from_fn(move || {
+            rest = rest.trim_start_matches(|it| SPACE.contains(&it) || it == ',' || it == ':');
+            Self::take(&mut rest)
+        }))
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Self::Value, A::Error> {
-        let mut found = Vec::new();
-        while let Some(element) = elements.next_element()? {
-            found.extend((found.len() < self.0).then_some(Json(element)));
-        }
-        Ok(found)
+    fn string<T>(self, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        Text(read).deserialize(&mut Parser::from_str(self.0)).ok()
     }
 }
 
