@@ -63,7 +63,7 @@ pub(super) fn close_variants(schema: &mut RefOr<Schema>) {
 pub(super) fn remove_object_defaults(schema: &mut RefOr<Schema>) {
     let RefOr::T(Schema::Object(object)) = schema else { return };
     for field in object.properties.values_mut() {
-        if let RefOr::T(Schema::OneOf(field)) = field {
+        if let RefOr::Ref(field) = field {
             field.default.take_if(|value| value.is_object());
         }
     }
