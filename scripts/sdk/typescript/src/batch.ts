@@ -117,7 +117,7 @@ function* split(operations: Operation[]): Iterable<Operation[]> {
 async function write(cluster: Sender, target: Target, batch: Operation[]): Promise<void> {
   const history = { key: "", inDoubt: 0 };
   let backoff = new Backoff(cluster.retryForMs);
-  for (let pending = batch; ; ) {
+  for (let pending = batch; ;) {
     const earlier = history.inDoubt;
     let results: Result[];
     try {

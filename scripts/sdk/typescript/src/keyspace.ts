@@ -213,7 +213,7 @@ export abstract class Keyspace<Found, E> {
     const query: Query = { ...this.quorum, prefix, from: from || undefined, below, after };
     if (order !== "ring") query.order = order;
     if (field === "objects") query.values = "true";
-    for (let left = limit; left !== 0; ) {
+    for (let left = limit; left !== 0;) {
       const reply = await this.cluster.send({
         kind: "read",
         method: "GET",
