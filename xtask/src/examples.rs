@@ -136,7 +136,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
             say("Changes: the search index follows its bucket, and begins again after 410");
             pages::run_shell(workspace, cluster, "docs/use/keys.md")?;
             pages::run_python(workspace, cluster, "docs/use/keys.md")?;
-            say("Keys: the orders, the checkout and the secondary index work");
+            pages::run_python(workspace, cluster, "docs/use/indexes.md")?;
+            say("Keys and indexes: the orders, the checkout and the queries work");
         }
         run_carts(workspace, cluster, &installed, Scheme::Http)?;
         if find_program("python3").is_some() {

@@ -18,6 +18,8 @@ use crate::{
 
 /// Seeds from this one on include consumers of change feeds.
 const FIRST_FEED_SEED: u64 = 1_000_001;
+/// Seeds from this one on include secondary indexes.
+const FIRST_INDEX_SEED: u64 = 5_296_001;
 /// The simulator must find each planted bug within this many seeds.
 const PLANTED_WITHIN: u64 = 200;
 
@@ -117,6 +119,7 @@ fn gate() -> Vec<Check> {
         function(Simulations, "regressions", simulate::regressions).after(&[Build::Simulator]),
         seeds(1, 300),
         seeds(FIRST_FEED_SEED, 100),
+        seeds(FIRST_INDEX_SEED, 40),
         transaction_seeds(1, 40),
     ]
 }
@@ -129,6 +132,7 @@ fn protocol_group() -> Vec<Check> {
         // only to batches of this size.
         seeds(1, 1_000),
         seeds(FIRST_FEED_SEED, 1_000),
+        seeds(FIRST_INDEX_SEED, 1_000),
         seeds(1_001, 1_000),
         transaction_seeds(41, 400),
         transaction_seeds(FIRST_FEED_SEED, 100),

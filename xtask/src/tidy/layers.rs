@@ -43,7 +43,7 @@ const CONFINED: [(&str, &[&str]); 7] = [
 ];
 
 /// External crates that use no clock, file or socket, so pure crates may use them.
-const PURE: [&str; 17] = [
+const PURE: [&str; 16] = [
     "arrayvec",
     "base64",
     "blake3",
@@ -51,13 +51,12 @@ const PURE: [&str; 17] = [
     "crc32fast",
     "foca",
     "hashbrown",
+    "hifijson",
     "num-bigint",
     "rand_core",
     "rand_xoshiro",
     "rkyv",
     "rustc-hash",
-    "serde_core",
-    "serde_json",
     "siphasher",
     "smallvec",
     "thiserror",

@@ -229,7 +229,7 @@ async fn save(
     Ok(saved)
 }
 
-/// All buckets with objects or settings, each with an estimate of its keys.
+/// All buckets with objects, settings or indexes, each with an estimate of its keys.
 async fn all_buckets(
     client: &Client,
     metadata: &Metadata,
@@ -255,7 +255,8 @@ async fn all_buckets(
             sizes.insert(bucket, usage.keys);
         }
     }
-    for bucket in metadata.configured_buckets().await? {
+    let indexed = metadata.indexes().await?.into_iter().map(|index| index.bucket);
+    for bucket in metadata.configured_buckets().await?.into_iter().chain(indexed) {
         sizes.entry(bucket).or_default();
     }
     Ok(sizes)
@@ -275,6 +276,7 @@ async fn existing(
     for bucket in only {
         if has_keys(client, bucket, r, patience).await?
             || metadata.settings(bucket).await?.version > 0
+            || metadata.indexes().await?.iter().any(|index| index.bucket == *bucket)
         {
             found.push(bucket.clone());
         } else if plan.is_none_or(|plan| !plan.last_buckets.contains(bucket)) {

@@ -1,5 +1,6 @@
 //! `restore`: checks a backup, applies its revocations, and then writes bucket after bucket.
 
+mod indexes;
 mod objects;
 mod present_keys;
 mod resume;
@@ -16,7 +17,7 @@ use dynamo_bulk::progress::Progress;
 use dynamo_bulk::reporter;
 use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_bulk::text::{counted, harmless};
-use dynamo_client::{Bucket, Client};
+use dynamo_client::{Bucket, Client, Index};
 use dynamo_types::Retention;
 
 use crate::files::chain::{self, Chain, ChainedBucket, Scope};
@@ -117,7 +118,8 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
         .as_ref()
         .map(|path| ResumeFile::open(path, &metadata, options))
         .transpose()?;
-    let mut chain = open_for_writing(client, &metadata, options, resume_file.as_mut()).await?;
+    let (mut chain, indexes) =
+        open_for_writing(client, &metadata, options, resume_file.as_mut()).await?;
     let buckets = plan(std::mem::take(&mut chain.buckets), segments_wanted(&metadata, options))?;
     let objects = buckets.iter().flat_map(|it| &it.segments).map(|it| it.objects).sum();
     if options.salvage && chain.is_increment() {
@@ -140,11 +142,16 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     if restored.is_ok() {
         restored = metadata.ensure_same_replication().await;
     }
+    let refused_indexes = match restored {
+        Ok(()) => indexes::restore(client, &indexes, options).await,
+        Err(error) => Err(error),
+    };
     let Restore { progress, counts, resume_file, .. } = restore;
     progress.finish();
     let next =
         if resume_file.is_some() { "the same command resumes it" } else { "can be repeated" };
-    restored.map_err(|error| anyhow!("{error:#}; the restore is unfinished, and {next}"))?;
+    let refused_indexes = refused_indexes
+        .map_err(|error| anyhow!("{error:#}; the restore is unfinished, and {next}"))?;
     // Also after refusals: once their cause is fixed, the next run must not skip those objects.
     resume_file.map(ResumeFile::finish).transpose()?;
     summarise(&counts, &progress, options.dry_run)?;
@@ -182,6 +189,7 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
         "restored {} without the saved feed",
         counted(counts.refused_feeds.len(), "bucket")
     );
+    ensure!(refused_indexes == 0, "the cluster has refused {refused_indexes} of the saved indexes");
     ensure!(
         failed_revocations == 0,
         "the cluster still accepts {}",
@@ -190,13 +198,13 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     Ok(counts.refused)
 }
 
-/// Checks the backup, and returns what is left to restore of it.
+/// Checks the backup, and returns what is left to restore of it, with all its indexes.
 async fn open_for_writing(
     client: &Client,
     metadata: &Metadata,
     options: &RestoreOptions,
     resume_file: Option<&mut ResumeFile>,
-) -> anyhow::Result<Chain> {
+) -> anyhow::Result<(Chain, Vec<Index>)> {
     let file = resume_file.as_deref();
     let open_intact = async |depth| {
         let chain = open(options, depth).await?;
@@ -222,10 +230,11 @@ async fn open_for_writing(
         chain = open_intact(full_depth).await?;
     }
     reporter::note(&format!("{} {chain}", if options.dry_run { "comparing" } else { "restoring" }));
+    let indexes = indexes::saved(&chain, options);
     if let Some(file) = resume_file {
         file.begin(&mut chain, &lost, options).await?;
     }
-    Ok(chain)
+    Ok((chain, indexes))
 }
 
 fn check_target(options: &RestoreOptions) -> anyhow::Result<()> {

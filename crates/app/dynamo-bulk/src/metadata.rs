@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use dynamo_client::{
-    Bucket, BucketDetails, Client, ClusterView, DescribeError, Invalid, NodeId, Replication,
+    Bucket, BucketDetails, Client, ClusterView, DescribeError, Index, Invalid, NodeId, Replication,
     TransfersView,
 };
 use tokio::task::JoinSet;
@@ -115,6 +115,18 @@ impl Metadata {
         };
         let details = self.agreed(ask, |details: &BucketDetails| details.version).await;
         details.with_context(|| format!("cannot read the settings of {bucket}"))
+    }
+
+    /// The secondary indexes of all buckets.
+    pub async fn indexes(&self) -> anyhow::Result<Vec<Index>> {
+        let ask = |client: Client, node| async move {
+            match client.indexes_at(node, None).await {
+                // A node of an earlier format is a member, so no index can exist.
+                Err(DescribeError::Invalid { reason: Invalid::Unsupported, .. }) => Ok(Vec::new()),
+                known => known,
+            }
+        };
+        self.agreed(ask, Vec::len).await.context("cannot read the definitions of the indexes")
     }
 
     /// The buckets that have their own settings.

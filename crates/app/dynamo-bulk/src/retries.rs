@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use dynamo_client::{
-    Bucket, ChangesError, CommandError, DescribeError, GetError, ListError, PutError, UpdateError,
+    Bucket, ChangesError, CommandError, DescribeError, GetError, IndexError, ListError, PutError,
+    UpdateError,
 };
 use thiserror::Error;
 
@@ -35,6 +36,12 @@ macro_rules! request_errors {
     )*};
 }
 request_errors!(DescribeError, GetError, ListError, PutError);
+
+impl RequestError for IndexError {
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Invalid { .. } | Self::Exists { .. })
+    }
+}
 
 impl RequestError for ChangesError {
     fn is_refusal(&self) -> bool {

@@ -3,6 +3,7 @@
 mod backups;
 mod conditions;
 mod imports;
+mod indexes;
 mod keys;
 mod period;
 mod typed;
@@ -29,6 +30,7 @@ pub use dynamo_import::Origin;
 pub use imports::{
     ExportArguments, ImportArguments, SourceArguments, TableArguments, VerifyArguments,
 };
+pub use indexes::{FindArguments, IndexCommand};
 pub use keys::{ChangesArguments, DeletePrefixArguments, KeyFormatArguments};
 pub use period::Period;
 pub(crate) use typed::score;
@@ -96,6 +98,14 @@ pub enum Command {
     Typed(TypedCommand),
     /// Prints the keys of a bucket, in ring (hash) order or sorted with --order.
     List(ListArguments),
+    /// Finds objects by the fields of an index, and prints each key with its value.
+    ///
+    /// A value such as 18 or true matches only that JSON number or boolean. To find the string, put it in double
+    /// quotes, as in '"18"'. An object with siblings takes one line for each.
+    Find(FindArguments),
+    /// Creates, drops and lists secondary indexes.
+    #[command(subcommand)]
+    Index(IndexCommand),
     /// Prints the keys of a bucket that have changed since a cursor.
     ///
     /// Every changed key is printed at least once, in no particular order. If the change feed cannot
@@ -374,7 +384,7 @@ pub enum BucketCommand {
     },
     /// Lists the buckets that have their own settings. With --all, lists every bucket.
     List(BucketListArguments),
-    /// Deletes all objects in a bucket, and the bucket's settings.
+    /// Deletes all objects in a bucket, and the bucket's settings and indexes.
     ///
     /// Stop all writes to the bucket first. The command fails if any key has a value afterwards.
     Delete(BucketDeleteArguments),
@@ -725,6 +735,7 @@ impl Command {
     /// The value of `--timeout`, if the command makes many requests and has one.
     pub(crate) fn timeout_of_each_request(&self) -> Option<Duration> {
         let (Self::List(ListArguments { read: ReadArguments { timeout, .. }, .. })
+        | Self::Find(FindArguments { read: ReadArguments { timeout, .. }, .. })
         | Self::Export(ExportArguments { read: ReadArguments { timeout, .. }, .. })
         | Self::Backup(BackupArguments { read: ReadArguments { timeout, .. }, .. })
         | Self::Restore(RestoreArguments { timeout, .. })) = self

@@ -13,6 +13,7 @@ mod explain;
 mod export;
 mod health;
 mod imports;
+mod indexes;
 mod key_lines;
 mod linearizable;
 mod list;
@@ -117,6 +118,8 @@ pub async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         Command::Commit(arguments) => commit::commit(&client, arguments).await,
         Command::Typed(command) => typed::run(&client, command).await,
         Command::List(list) => list::list(&client, list).await,
+        Command::Find(arguments) => indexes::find(&client, arguments).await,
+        Command::Index(command) => indexes::run(&client, command).await,
         Command::Changes(arguments) => changes::changes(&client, &arguments).await,
         Command::Bucket(command) => {
             bucket::run(&client, command, arguments.config.as_deref()).await

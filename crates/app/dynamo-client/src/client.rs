@@ -3,6 +3,7 @@
 mod attempts;
 mod buckets;
 mod in_flight;
+mod indexes;
 #[cfg(feature = "serde")]
 mod json;
 mod late_writes;

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dynamo_messages::index::INDEXES_FROM;
 use dynamo_messages::listing::LISTED_VALUES_FROM;
 use dynamo_messages::range::RANGES_FROM;
 use dynamo_messages::{
@@ -228,6 +229,9 @@ impl NodeLink {
         if self.format < GROUPS_FROM && needs_groups(&request) {
             return Err(self.too_old("a grouped bucket", GROUPS_FROM));
         }
+        if self.format < INDEXES_FROM && needs_indexes(&request) {
+            return Err(self.too_old("a secondary index", INDEXES_FROM));
+        }
         if self.format < LISTED_VALUES_FROM
             && let Request::ListObjects { bucket, after, prefix, limit, options } = request
         {
@@ -377,6 +381,10 @@ fn lane_of(request: &Request) -> Lane {
         | Request::ListFrom { .. }
         | Request::ListObjects { .. }
         | Request::ListRange(_)
+        | Request::Query(_)
+        | Request::PutIndex(_)
+        | Request::DropIndex { .. }
+        | Request::ListIndexes { .. }
         | Request::Cluster
         | Request::Ring
         | Request::Overview
@@ -549,6 +557,11 @@ fn needs_groups(request: &Request) -> bool {
     }
 }
 
+fn needs_indexes(request: &Request) -> bool {
+    use Request::{DropIndex, ListIndexes, PutIndex, Query};
+    matches!(request.plain(), Query(_) | PutIndex(_) | DropIndex { .. } | ListIndexes { .. })
+}
+
 /// Whether nodes below [`EXTRAS_FROM`] know this kind of request.
 fn is_of_format_2(request: &Request) -> bool {
     match request {
@@ -582,6 +595,10 @@ fn is_of_format_2(request: &Request) -> bool {
         | Request::ListFrom { .. }
         | Request::ListObjects { .. }
         | Request::ListRange(_)
+        | Request::Query(_)
+        | Request::PutIndex(_)
+        | Request::DropIndex { .. }
+        | Request::ListIndexes { .. }
         | Request::Changes(_)
         | Request::Extended { .. } => false,
     }

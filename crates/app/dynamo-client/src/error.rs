@@ -160,6 +160,39 @@ reading_error! {
     },
 }
 reading_error! {
+    /// Why a page of a query could not be read.
+    FindError, and
+    /// The bucket has no index of this name. [Create](crate::Client::create_index) it first.
+    #[error("{detail}")]
+    UnknownIndex {
+        /// An explanation for people.
+        detail: String,
+    },
+    /// Too many replicas are still building the index. [Wait](crate::Client::wait_for_index) for them.
+    #[error("{detail}")]
+    IndexBuilding {
+        /// An explanation for people.
+        detail: String,
+    },
+}
+
+impl From<GetError> for FindError {
+    fn from(error: GetError) -> Self {
+        match error {
+            GetError::Invalid { reason, detail } => Self::Invalid { reason, detail },
+            GetError::NotEnoughReplicas { reached, needed } => {
+                Self::NotEnoughReplicas { reached, needed }
+            }
+            GetError::Overloaded { retry_after } => Self::Overloaded { retry_after },
+            GetError::StorageFailed => Self::StorageFailed,
+            GetError::Unreachable => Self::Unreachable,
+            GetError::TimedOut => Self::TimedOut,
+            GetError::Unexpected => Self::Unexpected,
+        }
+    }
+}
+
+reading_error! {
     /// Why a page of a bucket's changed keys could not be read.
     ChangesError, and
     /// The cursor is damaged, or belongs to another bucket or cluster.
@@ -331,6 +364,17 @@ fn holding(current: Option<Version>) -> String {
 writing_error! {
     /// Why a change of a bucket's settings failed, or was not confirmed.
     SettingsError
+}
+
+writing_error! {
+    /// Why the creation or the drop of an index failed, or was not confirmed.
+    IndexError, and
+    /// Not applied. The name belongs to an index of other fields. Drop it, or choose another name.
+    #[error("refused: {detail}")]
+    Exists {
+        /// An explanation for people.
+        detail: String,
+    },
 }
 
 writing_error! {

@@ -83,14 +83,14 @@ pub use client_file::{ClientFile, ClientFileError};
 pub use config::ClientConfig;
 pub use error::{
     ChangeError, ChangesError, CommitError, ConnectError, DeleteBucketError, DeleteError,
-    DescribeError, GetError, ListError, ModifyError, PutError, RenewError, RepeatedKey, SeedError,
-    SettingsError, TransactError, UnknownZone, UpdateError,
+    DescribeError, FindError, GetError, IndexError, ListError, ModifyError, PutError, RenewError,
+    RepeatedKey, SeedError, SettingsError, TransactError, UnknownZone, UpdateError,
 };
 pub use operation::{
     AllBuckets, Answer, BucketDetails, BucketInfo, BucketUsage, Changes, Commit, CommitEntry,
-    Committed, Context, Delete, DeleteBucket, DeleteEntry, DeleteMany, Edit, Get, GetMany,
-    GetSnapshot, List, Modified, Modify, Object, PlannedChange, Put, PutEntry, PutMany, Renew,
-    Renewed, Stored, Transact, Transacted, TypedKey, Update,
+    Committed, Context, Delete, DeleteBucket, DeleteEntry, DeleteMany, Edit, Find, Found, Get,
+    GetMany, GetSnapshot, List, Modified, Modify, Object, PlannedChange, Put, PutEntry, PutMany,
+    Renew, Renewed, Stored, Transact, Transacted, TypedKey, Update,
 };
 pub use version::{Condition, ParseVersionError, Version};
 
@@ -98,6 +98,7 @@ pub use dynamo_datatypes::{
     self as datatypes, Command, CommandError, Contents, Kind, Outcome, Score, Snapshot,
 };
 pub use dynamo_messages::feed::{FeedPage, FeedSetting};
+pub use dynamo_messages::index::Index;
 pub use dynamo_messages::listing::{ListedObject, ListedValue};
 pub use dynamo_messages::range::Order;
 pub use dynamo_messages::{
@@ -106,6 +107,7 @@ pub use dynamo_messages::{
     Revocation, RingView, SiblingReply, SiblingView, TransferView, TransfersView, TypedVersion,
     Updated,
 };
+pub use dynamo_terms::{Number, Scalar};
 pub use dynamo_transport::identity::CertificateError;
 pub use dynamo_transport::{
     BindError, CloseCode, DialError, DisconnectReason, Identity, PeerIdentity, PeerName,

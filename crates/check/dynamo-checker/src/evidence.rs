@@ -249,6 +249,8 @@ pub struct Evidence {
     pub linearizable_keys: Vec<(ObjectName, Vec<crate::linearizability::Call>)>,
     /// The pages of listings. Those of typed and linearizable buckets must have read a majority.
     pub pages: Vec<crate::pages::Page>,
+    /// The pages of queries of secondary indexes.
+    pub queries: Vec<crate::queries::Page>,
     /// The acknowledged puts of a bucket whose settings change.
     pub puts_under_changing_settings: Vec<AcknowledgedPut>,
     /// Commands that all nodes were sent at once, in the healed cluster.

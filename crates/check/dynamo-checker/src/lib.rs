@@ -32,6 +32,7 @@ pub mod history;
 pub mod invariants;
 pub mod linearizability;
 pub mod pages;
+pub mod queries;
 pub mod random;
 pub mod sequential;
 pub mod single_client;

@@ -53,11 +53,37 @@ pub fn encode(provenance: &Provenance, padding: usize) -> Bytes {
     bytes.freeze()
 }
 
+/// The elements of `tags` in the [JSON](to_json) of a write. The first is also its field `first`. Values of one key
+/// often share a tag, so that replicas must keep the rows of surviving siblings.
+#[must_use]
+pub fn tags_of(write: WriteId) -> [u8; 2] {
+    [write.0 % 5, write.0 / 5 % 5].map(|tag| tag as u8)
+}
+
+/// Wraps a value in a JSON object that secondary indexes can read. [`decode`] takes this form too.
+#[must_use]
+pub fn to_json(write: WriteId, value: &[u8]) -> Bytes {
+    let tags = tags_of(write);
+    let digits = String::from_iter(value.iter().map(|byte| format!("{byte:02x}")));
+    format!(r#"{{"first":{},"tags":{tags:?},"value":"{digits}"}}"#, tags[0]).into()
+}
+
+fn from_json(json: &[u8]) -> Option<Vec<u8>> {
+    let digits = json.rsplit(|byte| *byte == b'"').nth(1)?;
+    digits.chunks(2).map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect()
+}
+
 /// Decodes a value.
 ///
 /// # Errors
 /// If the bytes are not a value that [`encode`] made.
 pub fn decode(bytes: &[u8]) -> Result<Provenance, DamagedValue> {
+    if bytes.starts_with(b"{") {
+        let value = from_json(bytes).ok_or(DamagedValue::Malformed)?;
+        let provenance = decode(&value)?;
+        let is_intact = to_json(provenance.write, &value) == bytes;
+        return is_intact.then_some(provenance).ok_or(DamagedValue::Checksum);
+    }
     let (body, checksum) =
         bytes.split_last_chunk::<CHECKSUM_BYTES>().ok_or(DamagedValue::TooShort)?;
     if blake3::hash(body).as_bytes()[..CHECKSUM_BYTES] != checksum[..] {

@@ -23,6 +23,7 @@ mod lookups;
 mod media;
 mod membership;
 pub mod one_bad_node;
+mod queries;
 mod quorums;
 mod races;
 mod ranges;
@@ -287,6 +288,7 @@ pub struct Cluster {
     linearizable: linearizable::Linearizable,
     followers: followers::Followers,
     range_random: Stream,
+    queries: queries::Queries,
     node_clocks: time_limits::NodeClocks,
     healed_at: Instant,
     /// The node whose `meta` rows were damaged.

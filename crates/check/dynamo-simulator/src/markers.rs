@@ -318,6 +318,22 @@ markers! {
     OnlyCopyGivenUp = "long life: only copy given up", at_least 100;
     /// A typed update ran on an outdated copy without a majority read, and made no version.
     OutdatedCopyRead = "update that only reads an outdated copy", at_least 0;
+    /// A seed had secondary indexes. The markers below count per thousand such seeds.
+    IndexSeed = "seed with indexes", at_least 0;
+    /// A query returned a page.
+    QueryAnswered = "indexes: page", at_least 10000;
+    /// A node returned a page while it knew of a transfer.
+    QueryDuringTransfer = "indexes: page during a transfer", at_least 20;
+    /// A query was refused because replicas were building the index.
+    QueryDuringBuild = "indexes: query refused during a build", at_least 50;
+    /// A get showed that a candidate no longer had its term.
+    StaleCandidate = "indexes: stale candidate", at_least 500;
+    /// An operator dropped an index.
+    IndexDropped = "indexes: drop", at_least 500;
+    /// A row of a secondary index was damaged.
+    TermDamaged = "indexes: damaged row", at_least 20;
+    /// A page had a result that it had to have.
+    ResultChecked = "indexes: result checked", at_least 5000;
 }
 
 /// Among fewer seeds of a theme, one odd seed could fail a batch.
@@ -370,7 +386,12 @@ impl Markers {
     /// waived.
     pub fn too_rare(&self, runs: u64) -> impl Iterator<Item = (Marker, u64, u64)> + '_ {
         Marker::ALL.iter().filter_map(move |marker| {
-            let themes = [Marker::LongLifeSeed, Marker::TransactionsSeed, Marker::LinearizableSeed];
+            let themes = [
+                Marker::IndexSeed,
+                Marker::LongLifeSeed,
+                Marker::TransactionsSeed,
+                Marker::LinearizableSeed,
+            ];
             let theme = themes.into_iter().find(|theme| theme < marker);
             let runs = match theme.map(|theme| self.count(theme)) {
                 None => runs,

@@ -146,6 +146,9 @@ pub struct ExpiryKnobs {
 
 /// Later seeds have feeds and followers. The followers' reads repair replicas, and so would hide other bugs.
 pub const SEEDS_WITHOUT_FOLLOWERS: u64 = 1_000_000;
+/// Later seeds write JSON values, and create, drop and query secondary indexes. They have no followers.
+/// The number is a multiple of the periods of the themes, so that they follow it as they follow 0.
+pub const SEEDS_WITHOUT_INDEXES: u64 = 5_296_000;
 
 /// Everything that a seed decides before its run begins.
 #[derive(Debug, Clone)]
@@ -260,7 +263,13 @@ impl SeedOptions {
     /// Whether the buckets have feeds, and followers that mirror them.
     #[must_use]
     pub fn has_followers(&self) -> bool {
-        self.seed > SEEDS_WITHOUT_FOLLOWERS
+        self.seed > SEEDS_WITHOUT_FOLLOWERS && !self.has_indexes()
+    }
+
+    /// Whether the plain buckets have secondary indexes, and a client that queries them.
+    #[must_use]
+    pub fn has_indexes(&self) -> bool {
+        self.seed > SEEDS_WITHOUT_INDEXES
     }
 
     /// Like [`SeedOptions::of_seed`], with this theme in place of the seed's own.
@@ -361,6 +370,10 @@ impl SeedOptions {
         };
         if let Some(theme) = options.theme {
             theme.arrange(&mut options);
+        }
+        if options.has_indexes() {
+            // An indexed bucket refuses the largest values.
+            options.workload.large_per_mille = 0;
         }
         if options.expiry.is_some() {
             // Programs of format 1 do not tell each other their clocks.

@@ -8,7 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use dynamo_checker::evidence::Evidence;
 use dynamo_checker::invariants::{self, Invariant, Violation};
-use dynamo_checker::pages;
+use dynamo_checker::{pages, queries};
 use dynamo_types::Instant;
 
 use crate::cluster::{Cluster, OperationCounts};
@@ -163,6 +163,10 @@ fn check(
         totals.markers.hit_times(Marker::PlainKeyPaged, keys.plain);
         totals.markers.hit_times(Marker::TypedKeyPaged, keys.typed);
         totals.markers.hit_times(Marker::LinearizableKeyPaged, keys.linearizable);
+    }
+    if !evidence.queries.is_empty() {
+        totals.markers.hit_times(Marker::ResultChecked, queries::check(evidence)?);
+        totals.checked.add(queries::NAME, evidence.queries.len() as u64);
     }
     Ok(())
 }

@@ -19,6 +19,7 @@ use dynamo_types::{
 use dynamo_versioning::{Content, Dot};
 
 use crate::feed::{FeedPage, FeedRefusal, FeedRequest};
+use crate::index::{Candidates, Index, IndexRefusal, QueryRequest};
 use crate::listing::{BucketSize, ListedObject};
 use crate::range::{RangePage, RangeRefusal, RangeRequest};
 use crate::revocation::Revocation;
@@ -236,6 +237,23 @@ pub enum Request {
     /// Reads several keys of one group at one instant. Only links of [`GROUPS_FROM`](crate::GROUPS_FROM) or
     /// later carry this request.
     Snapshot(Snapshot),
+    /// Creates a secondary index, unless it exists with the same fields. Only links of
+    /// [`INDEXES_FROM`](crate::index::INDEXES_FROM) or later carry this request and the next three.
+    PutIndex(Index),
+    /// Drops a secondary index, if it exists.
+    DropIndex {
+        /// The bucket of the index.
+        bucket: Bucket,
+        /// The name of the index.
+        name: String,
+    },
+    /// Lists the secondary indexes that the answering node knows.
+    ListIndexes {
+        /// `None` selects all buckets.
+        bucket: Option<Bucket>,
+    },
+    /// Lists a page of the objects that may match conditions on an index.
+    Query(QueryRequest),
 }
 
 /// A put or a delete. [`Mutation::new`] makes one without a context and with the default options.
@@ -420,6 +438,18 @@ pub enum Reply {
     },
     /// Answers [`Request::Snapshot`], with one object for each key, in the order of the request.
     Snapshot(Vec<ObjectReply>),
+    /// Answers [`Request::ListIndexes`], by bucket and name. Also answers a creation or a drop with the bucket's
+    /// indexes, once a majority of the members has stored them.
+    Indexes(Vec<Index>),
+    /// Answers [`Request::Query`].
+    Candidates(Candidates),
+    /// Answers [`Request::Query`] or [`Request::PutIndex`] if the index does not allow it.
+    IndexRefused {
+        /// The cause, for programs.
+        reason: IndexRefusal,
+        /// The explanation for people.
+        detail: String,
+    },
 }
 
 impl Reply {
@@ -429,6 +459,7 @@ impl Reply {
         match self.plain() {
             Self::Object(object) => object.value_bytes(),
             Self::Snapshot(objects) => objects.iter().map(ObjectReply::value_bytes).sum(),
+            Self::Candidates(page) => page.rows.iter().map(Bytes::len).sum(),
             Self::Updated(updated) => updated.outcomes.iter().map(Outcome::size).sum(),
             Self::Objects { objects, .. } => objects.iter().map(ListedObject::value_bytes).sum(),
             _ => 0,

@@ -32,6 +32,7 @@ mod error;
 mod extras;
 mod feed;
 mod frame;
+mod index;
 mod layouts;
 mod listed_objects;
 mod range;

@@ -24,6 +24,7 @@ pub mod encoding;
 pub mod feed;
 mod forwarded;
 pub mod health;
+pub mod index;
 pub mod linearizable;
 pub mod listing;
 pub mod needs;

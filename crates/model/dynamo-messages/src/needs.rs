@@ -12,6 +12,7 @@ use crate::client::{
 use crate::comparison::COMPARISONS_FROM;
 use crate::feed::{FEEDS_FROM, LOG_WATCHES_FROM};
 use crate::health::HEALTH_FROM;
+use crate::index::INDEXES_FROM;
 use crate::linearizable::{LIFETIMES_FROM, LINEARIZABLE_FROM};
 use crate::listing::{BucketScanReply, LISTED_VALUES_FROM, LISTING_FROM, ROW_SIZES_FROM};
 use crate::patches::{PATCHES_FROM, has_patchable};
@@ -83,6 +84,7 @@ impl PeerMessage {
             Self::Scan(scan) => &scan.bucket,
             Self::ScanBucket(scan) | Self::ScanBucketWithValues(scan) => &scan.bucket,
             Self::ScanRange(scan) | Self::ScanRangeCompact(scan) => &scan.bucket,
+            Self::ScanIndex(scan) => &scan.bucket,
             Self::AskLog { question, .. } => &question.bucket,
             Self::AskBucket { bucket }
             | Self::AskMeasurements { bucket, .. }
@@ -129,6 +131,11 @@ impl PeerMessage {
                 Self::AskMeasurements { .. } => Needs::Link(GROUPS_FROM),
                 _ => Needs::Cluster(GROUPS_FROM),
             };
+        }
+        if let Self::Buckets { entries, .. } = self
+            && entries.iter().any(|(_, entry)| entry.starts_with(&[INDEXES_FROM.0 as u8]))
+        {
+            return Needs::Cluster(INDEXES_FROM);
         }
         if let Self::ForwardToHome { request, .. } = self
             && let Request::Extended { extras, .. } = &**request
@@ -197,6 +204,7 @@ impl PeerMessage {
             Self::CatchUp { .. } => Needs::Link(CATCH_UP_FROM),
             Self::Repair(repair) if repair.has_deep_part() => Needs::Link(LEAF_PARTS_FROM),
             Self::ScanRange(_) | Self::RangeScanned(_) => Needs::Cluster(RANGES_FROM),
+            Self::ScanIndex(_) | Self::IndexScanned(_) => Needs::Cluster(INDEXES_FROM),
             Self::ScanRangeCompact(_) => Needs::Cluster(COMPACT_SCANS_FROM),
             Self::ScanBucketWithValues(_) => Needs::Cluster(LISTED_VALUES_FROM),
             Self::BucketScannedWithSizes { .. } => Needs::Cluster(ROW_SIZES_FROM),

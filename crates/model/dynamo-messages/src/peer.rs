@@ -17,6 +17,7 @@ use crate::client::{Mutation, Reply, Request, RequestExtras, Update};
 use crate::comparison::Fingerprint;
 use crate::feed::{LogPage, LogPosition, LogQuestion};
 use crate::health::HealthReport;
+use crate::index::{IndexScan, IndexScanReply};
 use crate::linearizable::{Vote, Voted};
 use crate::listing::{BucketScan, BucketScanReply, CensusReply};
 use crate::patches::VersionName;
@@ -578,6 +579,10 @@ pub enum PeerMessage {
         /// Replaces the buckets of the sender's earlier subscription.
         buckets: Vec<Bucket>,
     },
+    /// Asks for the receiver's rows of a secondary index.
+    ScanIndex(IndexScan),
+    /// Answers [`ScanIndex`](Self::ScanIndex).
+    IndexScanned(IndexScanReply),
 }
 
 /// Asks a replica whether it has garbage-collected versions that a get found on another replica

@@ -78,6 +78,30 @@ impl Definition {
         self.0.iter().map(|field| field.0.as_str())
     }
 
+    /// The number of names in the longest path. Extraction passes over a value at most this often.
+    #[must_use]
+    pub fn depth(&self) -> usize {
+        self.0.iter().map(|field| field.names().count()).max().unwrap_or(0)
+    }
+
+    /// Whether one value can have several terms.
+    #[must_use]
+    pub fn has_array(&self) -> bool {
+        self.0.iter().any(Field::is_array)
+    }
+
+    /// Appends the number of fields (1 byte), and each path after its length (1 byte).
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.push(self.0.len() as u8);
+        self.fields().for_each(|path| put_text(path, out));
+    }
+
+    /// Takes a definition from the start of `rest`; `None` unless [`encode`](Self::encode) can write it.
+    pub fn decode(rest: &mut &[u8]) -> Option<Self> {
+        let count = *rest.split_off_first()?;
+        Self::new((0..count).map(|_| take_text(rest)).collect::<Option<Vec<_>>>()?).ok()
+    }
+
     /// A hash of the fields, so that nodes which disagree about an index's name cannot mix up their rows.
     #[must_use]
     pub fn id(&self) -> [u8; 8] {
@@ -98,6 +122,17 @@ impl Definition {
         let scalars = self.0.iter().map(|_| Scalar::decode(&mut row)).collect::<Option<_>>()?;
         Some((scalars, row))
     }
+}
+
+/// Appends a text of less than 256 bytes after its length.
+pub(crate) fn put_text(text: &str, out: &mut Vec<u8>) {
+    out.push(u8::try_from(text.len()).expect("names and paths are checked"));
+    out.extend(text.as_bytes());
+}
+
+pub(crate) fn take_text<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
+    let length = usize::from(*rest.split_off_first()?);
+    str::from_utf8(rest.split_off(..length)?).ok()
 }
 
 impl Field {

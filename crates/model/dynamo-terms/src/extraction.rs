@@ -57,6 +57,25 @@ pub fn terms<'a>(
     definitions.iter().map(|definition| combine(definition, &found)).collect()
 }
 
+/// Checks that each of these indexes can hold a value. Most values pass without being parsed.
+///
+/// # Errors
+/// Reports the first limit that the value exceeds.
+pub fn check_size<'a>(
+    definitions: impl IntoIterator<Item = &'a Definition>,
+    value: &[u8],
+) -> Result<(), TooLarge> {
+    let mut commas = None;
+    let mut commas =
+        || *commas.get_or_insert_with(|| value.iter().filter(|it| **it == b',').count());
+    let may_exceed = |index: &&Definition| {
+        value.len() > VALUE_BYTES_MAX || index.has_array() && commas() >= ELEMENTS_MAX
+    };
+    terms(definitions.into_iter().filter(may_exceed), value)
+        .into_iter()
+        .try_for_each(|it| it.map(drop))
+}
+
 /// Visits the part of a value to which the first `depth` names of all these fields lead.
 fn search<'a>(part: Json<'_>, fields: &[&'a Field], depth: usize, found: &mut Found<'a>) {
     let mut deeper: BTreeMap<&str, Vec<&Field>> = BTreeMap::new();

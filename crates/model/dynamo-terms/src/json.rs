@@ -1,15 +1,20 @@
 //! Reads single members of JSON text, without building a tree.
 //!
-//! `serde_json` skips an ignored value without recursion and without converting its numbers. Deep nesting or a number
-//! such as `1e999` therefore cannot hide a value's other fields. The library's Cargo features, which any program
-//! may turn on, do not change a result either. Its `RawValue` would not do, because it refuses some member names.
+//! `hifijson` reads the tokens. Nothing here recurses or converts a number that is not indexed, so deep nesting or a
+//! number such as `1e999` cannot hide a value's other fields.
+//!
+//! `serde_json` would not do. It implements `PartialEq<Value>` for integers, so that `assert_eq!(numbers, [])` stops
+//! compiling in every program that depends on this crate, however indirectly.
 
+use alloc::borrow::Cow;
 use alloc::vec;
 use alloc::vec::Vec;
-use core::{fmt, iter};
+use core::iter;
 
-use serde_core::de::{DeserializeSeed, Deserializer, IgnoredAny, Visitor};
-use serde_json_alloc::Deserializer as Parser;
+use hifijson::escape::Lex as _;
+use hifijson::str::{Lex as _, LexWrite as _};
+use hifijson::token::Lex as _;
+use hifijson::{Read as _, SliceLexer};
 
 use crate::{Number, STRING_BYTES_MAX, Scalar};
 
@@ -32,7 +37,8 @@ impl<'a> Json<'a> {
     pub(crate) fn members(self, names: &[&str]) -> Option<Vec<Option<Self>>> {
         let (mut parts, mut found) = (self.parts('{')?, vec![None; names.len()]);
         while let Some((key, value)) = parts.next().zip(parts.next()) {
-            if let Some(at) = key.string(|key| names.iter().position(|it| it.as_bytes() == key))? {
+            let key = key.string()?;
+            if let Some(at) = names.iter().position(|it| it.as_bytes() == &*key) {
                 found[at] = Some(value);
             }
         }
@@ -49,19 +55,19 @@ impl<'a> Json<'a> {
         match self.0 {
             "true" => Some(true.into()),
             "false" => Some(false.into()),
-            text if text.starts_with('"') => {
-                self.string(|it| Scalar::String(it[..it.len().min(STRING_BYTES_MAX)].to_vec()))
-            }
+            text if text.starts_with('"') => self
+                .string()
+                .map(|it| Scalar::String(it[..it.len().min(STRING_BYTES_MAX)].to_vec())),
             other => Number::from_json(other).map(Scalar::Number),
         }
     }
 
     /// Takes one value from the very start of `rest`.
     fn take(rest: &mut &'a str) -> Option<Self> {
-        let mut values = Parser::from_str(rest).into_iter::<IgnoredAny>();
-        values.next()?.ok()?;
+        let mut lexer = SliceLexer::new(rest.as_bytes());
+        skip_value(&mut lexer)?;
         let value;
-        (value, *rest) = rest.split_at(values.byte_offset());
+        (value, *rest) = rest.split_at(rest.len() - lexer.as_slice().len());
         Some(Self(value))
     }
 
@@ -75,30 +81,61 @@ impl<'a> Json<'a> {
         }))
     }
 
-    fn string<T>(self, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
-        Text(read).deserialize(&mut Parser::from_str(self.0)).ok()
+    /// The bytes of a string. Unlike a `str`, they may hold half of a surrogate pair.
+    fn string(self) -> Option<Cow<'a, [u8]>> {
+        let text = self.0.strip_prefix('"')?.as_bytes();
+        if !text.contains(&b'\\') {
+            return text.strip_suffix(b"\"").map(Cow::Borrowed);
+        }
+        let copy = |plain: &mut &[u8], bytes: &mut Vec<u8>| {
+            bytes.extend_from_slice(plain);
+            Ok(())
+        };
+        SliceLexer::new(text).str_fold(Vec::new(), copy, unescape).ok().map(Cow::Owned)
     }
 }
 
-/// Passes a string's bytes to a function. Unlike a `str`, they may hold half of a surrogate pair.
-struct Text<F>(F);
-
-impl<'de, T, F: FnOnce(&[u8]) -> T> DeserializeSeed<'de> for Text<F> {
-    type Value = T;
-
-    fn deserialize<D: Deserializer<'de>>(self, parser: D) -> Result<T, D::Error> {
-        parser.deserialize_bytes(self)
+/// Appends the character that follows a backslash. Half of a surrogate pair takes three bytes, as in WTF-8.
+fn unescape(lexer: &mut SliceLexer<'_>, bytes: &mut Vec<u8>) -> Result<(), hifijson::str::Error> {
+    let kind = lexer.take_next().ok_or(hifijson::str::Error::Eof)?;
+    let start = lexer.as_slice();
+    if let Ok(character) = lexer.escape(kind) {
+        bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+    } else {
+        *lexer = SliceLexer::new(start);
+        let [high, low] = lexer.hex::<u16>()?.to_be_bytes();
+        bytes.extend([0xed, 0x80 | ((high & 0xf) << 2) | (low >> 6), 0x80 | (low & 0x3f)]);
     }
+    Ok(())
 }
 
-impl<T, F: FnOnce(&[u8]) -> T> Visitor<'_> for Text<F> {
-    type Value = T;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a string")
-    }
-
-    fn visit_bytes<E>(self, bytes: &[u8]) -> Result<T, E> {
-        Ok(self.0(bytes))
+/// Passes over one value. `None` unless it is valid.
+fn skip_value(lexer: &mut SliceLexer<'_>) -> Option<()> {
+    // The closing brackets that are due. There are fewer than the text has bytes.
+    let mut due = Vec::new();
+    loop {
+        if due.last() == Some(&b'}') {
+            lexer.expect(SliceLexer::ws_peek, b'"')?;
+            lexer.str_ignore().ok()?;
+            lexer.expect(SliceLexer::ws_peek, b':')?;
+        }
+        match lexer.ws_peek()? {
+            bracket @ (b'[' | b'{') => {
+                let end = if bracket == b'[' { b']' } else { b'}' };
+                if lexer.discarded().expect(SliceLexer::ws_peek, end).is_none() {
+                    due.push(end);
+                    continue;
+                }
+            }
+            scalar => hifijson::ignore::parse(scalar, lexer).ok()?,
+        }
+        loop {
+            let Some(&end) = due.last() else { return Some(()) };
+            if lexer.expect(SliceLexer::ws_peek, b',').is_some() {
+                break;
+            }
+            lexer.expect(SliceLexer::ws_peek, end)?;
+            due.pop();
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! Extracts the terms of secondary indexes from JSON values, and encodes them in sort order.
 //!
+//! **Internal.** This crate is a part of `dynamo-protocol` and `dynamo-client`: depend on those instead.
+//!
 //! A [`Definition`] lists the fields of an index. A *term* is the encoding of one [`Scalar`] for each of
 //! those fields. Terms sort as their scalars do, and no term of an index is a prefix of another. A term
 //! followed by an object's key therefore sorts by term and then by key, and a [`Query`] is one range of such rows.
@@ -18,7 +20,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Terms are meant to be stored, so every release must find the same terms in a value. Tests pin both the
+//! [`Indexes`] holds the named definitions of one bucket, and [`Verifier`] checks a query's candidates.
+//!
+//! Terms are stored, so every release must find the same terms in a value. Tests pin both the
 //! bytes and the treatment of unusual JSON.
 #![no_std]
 
@@ -26,13 +30,17 @@ extern crate alloc;
 
 mod definition;
 mod extraction;
+mod indexes;
 mod json;
 mod number;
 mod query;
 mod scalar;
+mod verifier;
 
 pub use definition::{DEPTH_MAX, Definition, DefinitionError, FIELD_BYTES_MAX, FIELDS_MAX};
-pub use extraction::{ELEMENTS_MAX, Term, TooLarge, VALUE_BYTES_MAX, terms};
+pub use extraction::{ELEMENTS_MAX, Term, TooLarge, VALUE_BYTES_MAX, check_size, terms};
+pub use indexes::{INDEXES_MAX, IndexError, Indexes, NAME_BYTES_MAX, check_name};
 pub use number::Number;
 pub use query::{Query, QueryError};
 pub use scalar::{STRING_BYTES_MAX, Scalar};
+pub use verifier::{Candidate, Verifier};

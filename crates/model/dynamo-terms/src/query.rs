@@ -6,7 +6,12 @@ use core::ops::Range;
 use thiserror::Error;
 
 use crate::scalar::{STRING, escape};
-use crate::{Definition, STRING_BYTES_MAX, Scalar};
+use crate::{Definition, FIELDS_MAX, STRING_BYTES_MAX, Scalar};
+
+const EQUAL: u8 = 1;
+const FROM: u8 = 2;
+const BELOW: u8 = 3;
+const PREFIX: u8 = 4;
 
 /// Conditions on the fields of an index. The bounds apply to the first field that `equal` leaves open, and
 /// match only their own type: `from: 18` matches no string.
@@ -49,7 +54,7 @@ impl Query {
     /// # Errors
     /// Reports the first rule that the query breaks.
     pub fn rows(&self, index: &Definition) -> Result<Range<Vec<u8>>, QueryError> {
-        let tag = self.check(index)?;
+        let tag = self.check_for(index.0.len())?;
         let mut fixed = Vec::new();
         self.equal.iter().for_each(|scalar| scalar.encode(&mut fixed));
         let mut common = fixed.clone();
@@ -66,12 +71,50 @@ impl Query {
         Ok(start.min(end.clone())..end)
     }
 
-    /// Returns the type of the bounds, if there are any.
-    fn check(&self, index: &Definition) -> Result<Option<u8>, QueryError> {
+    /// The bytes that a request carries: each scalar after a byte that names its condition, and the prefix last.
+    ///
+    /// # Errors
+    /// Refuses a query that no index can answer.
+    pub fn encode(&self) -> Result<Vec<u8>, QueryError> {
+        self.check_for(usize::MAX)?;
+        let mut bytes = Vec::new();
+        // One field too many suffices for the receiver to refuse the query.
+        let equal = self.equal.iter().take(FIELDS_MAX + 1).map(|it| (EQUAL, it));
+        let bounds = [(FROM, &self.from), (BELOW, &self.below)];
+        let bounds = bounds.into_iter().filter_map(|(kind, it)| Some((kind, it.as_ref()?)));
+        for (condition, scalar) in equal.chain(bounds) {
+            bytes.push(condition);
+            scalar.encode(&mut bytes);
+        }
+        if let Some(prefix) = &self.prefix {
+            bytes.push(PREFIX);
+            bytes.extend(prefix);
+        }
+        Ok(bytes)
+    }
+
+    /// Reads the bytes of [`encode`](Self::encode); `None` if they are malformed.
+    #[must_use]
+    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+        let mut query = Self::default();
+        while let Some(condition) = bytes.split_off_first() {
+            match *condition {
+                EQUAL => query.equal.push(Scalar::decode(&mut bytes)?),
+                FROM => query.from = Some(Scalar::decode(&mut bytes)?),
+                BELOW => query.below = Some(Scalar::decode(&mut bytes)?),
+                PREFIX => query.prefix = Some(core::mem::take(&mut bytes).to_vec()),
+                _ => return None,
+            }
+        }
+        Some(query)
+    }
+
+    /// Checks the query for an index with this many fields. Returns the type of the bounds, if there are any.
+    fn check_for(&self, indexed: usize) -> Result<Option<u8>, QueryError> {
         let bounds = || self.from.iter().chain(&self.below);
         let mut tags = bounds().map(Scalar::tag).chain(self.prefix.as_ref().map(|_| STRING));
         let tag = tags.next();
-        let (asked, indexed) = (self.equal.len() + usize::from(tag.is_some()), index.0.len());
+        let asked = self.equal.len() + usize::from(tag.is_some());
         if asked > indexed {
             return Err(QueryError::TooManyFields { asked, indexed });
         }

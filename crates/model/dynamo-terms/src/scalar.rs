@@ -6,7 +6,9 @@
 //! | number | `02`, then the nearest double (8) and an integer's remainder (2), both changed to sort as unsigned bytes |
 //! | string | `03`, then its bytes with each `00` written as `00 ff`, then `00 01` |
 
+use alloc::string::String;
 use alloc::vec::Vec;
+use core::fmt;
 
 use crate::Number;
 use crate::json::Json;
@@ -112,8 +114,53 @@ impl From<i64> for Scalar {
     }
 }
 
+impl From<i32> for Scalar {
+    fn from(value: i32) -> Self {
+        i64::from(value).into()
+    }
+}
+
+impl From<u64> for Scalar {
+    fn from(value: u64) -> Self {
+        Self::Number(value.into())
+    }
+}
+
+impl From<Number> for Scalar {
+    fn from(value: Number) -> Self {
+        Self::Number(value)
+    }
+}
+
+impl From<String> for Scalar {
+    fn from(value: String) -> Self {
+        Self::String(value.into())
+    }
+}
+
 impl From<&str> for Scalar {
     fn from(value: &str) -> Self {
         Self::String(value.into())
+    }
+}
+
+/// Writes JSON. In a string, U+FFFD takes the place of bytes that are not UTF-8.
+impl fmt::Display for Scalar {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Boolean(value) => value.fmt(f),
+            Self::Number(number) => number.fmt(f),
+            Self::String(bytes) => {
+                f.write_str("\"")?;
+                for character in String::from_utf8_lossy(bytes).chars() {
+                    match character {
+                        '"' | '\\' => write!(f, "\\{character}"),
+                        ..' ' => write!(f, "\\u{:04x}", u32::from(character)),
+                        _ => write!(f, "{character}"),
+                    }?;
+                }
+                f.write_str("\"")
+            }
+        }
     }
 }

@@ -38,6 +38,8 @@ pub enum Finder {
     Resizing,
     /// The simulator's seeds whose clients send commits and snapshots.
     Transactions,
+    /// The simulator's seeds whose clients query secondary indexes.
+    Indexes,
 }
 
 macro_rules! planted_bugs {
@@ -295,6 +297,22 @@ planted_bugs! {
     SnapshotWithoutRound = "snapshot_without_round" by Transactions,
     /// A commit whose outcome is unknown runs again as a new one.
     UnknownCommitRunsAgain = "unknown_commit_runs_again" by Transactions,
+    /// A query returns its candidates without checking their values.
+    QuerySkipsCheck = "query_skips_check" by Indexes,
+    /// A query confirms a candidate if its object has any term that matches.
+    QueryAcceptsAnyTerm = "query_accepts_any_term" by Indexes,
+    /// A query asks one replica of each partition.
+    QueryAsksOneReplica = "query_asks_one_replica" by Indexes,
+    /// A replica does not index a value that has expired.
+    IndexSkipsExpired = "index_skips_expired" by Indexes,
+    /// A replica indexes only the sibling with the latest timestamp.
+    IndexHoldsOnlyWinner = "index_holds_only_winner" by Indexes,
+    /// A replica deletes the rows of a replaced value, although a surviving sibling has the same terms.
+    IndexIgnoresSurvivors = "index_ignores_survivors" by Indexes,
+    /// A replica stops maintaining an index as soon as gossip reports the drop, before its marker is stored.
+    IndexFollowsGossip = "index_follows_gossip" by Indexes,
+    /// A build passes over a key whose slot is busy, and relies on that slot's write to index it.
+    BuildSkipsBusySlots = "build_skips_busy_slots" by Indexes,
 }
 
 #[cfg(planted_bugs)]

@@ -2,6 +2,7 @@
 
 use dynamo_datatypes::{self as datatypes, Command, Outcome};
 use dynamo_messages::Invalid::ValueTooLarge;
+use dynamo_messages::index::QueryRequest;
 use dynamo_messages::range::RangeRequest;
 use dynamo_messages::{Commit, Failure, Mutation, Options, Reply, Request, Snapshot, Update};
 use dynamo_types::ObjectName;
@@ -90,11 +91,14 @@ impl<'a> Work<'a> {
             | Request::Changes(_)
             // A wait would make the client's reading of the time less exact.
             | Request::Time
+            // It accompanies the lookup of a bucket's settings.
+            | Request::ListIndexes { bucket: Some(_) }
             // This is a single lookup, and native clients use it as their liveness probe.
             | Request::GetBucket { .. } => Self::Exempt,
             Request::List { limit, .. }
             | Request::ListFrom { limit, .. }
             | Request::ListObjects { limit, .. }
+            | Request::Query(QueryRequest { limit, .. })
             | Request::ListRange(RangeRequest { limit, .. }) => {
                 let keys = (*limit).min(LIST_LIMIT_MAX);
                 Self::Listing { permits: 1 + (keys / KEYS_PER_PERMIT) as usize }
@@ -104,6 +108,9 @@ impl<'a> Work<'a> {
             Request::Explain { .. }
             | Request::PutBucket { .. }
             | Request::RemoveBucket { .. }
+            | Request::PutIndex(_)
+            | Request::DropIndex { .. }
+            | Request::ListIndexes { bucket: None }
             | Request::ListBuckets
             | Request::Cluster
             | Request::Ring

@@ -238,6 +238,9 @@ impl Forward {
             | Reply::Objects { .. }
             | Reply::Range(_)
             | Reply::RangeRefused { .. }
+            | Reply::Indexes(_)
+            | Reply::Candidates(_)
+            | Reply::IndexRefused { .. }
             | Reply::Updated(_)
             | Reply::Cancelled { .. }
             | Reply::Transfers(_)

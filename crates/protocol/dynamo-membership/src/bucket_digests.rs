@@ -35,6 +35,13 @@ pub(crate) fn digest(bucket: &Bucket, row: &BucketRow) -> u128 {
     first_128_bits(&hasher)
 }
 
+pub(crate) fn index_digest(bucket: &Bucket, indexes: &[u8]) -> u128 {
+    let mut hasher = blake3::Hasher::new();
+    // No name contains a zero.
+    hasher.update(b"dynamo indexes 1").update(bucket.as_bytes()).update(&[0]).update(indexes);
+    first_128_bits(&hasher)
+}
+
 fn first_128_bits(hasher: &blake3::Hasher) -> u128 {
     let hash = hasher.finalize();
     u128::from_be_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))

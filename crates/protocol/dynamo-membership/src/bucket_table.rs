@@ -5,11 +5,13 @@
 //! under, so a coordinator with outdated settings notices.
 
 mod feeds;
+mod indexes;
 mod removals;
 mod slas;
 
 use alloc::collections::BTreeMap;
 
+use dynamo_terms::Indexes;
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Profile, Quorum, QuorumError, Replication, Retention, Sla,
@@ -32,6 +34,8 @@ pub struct BucketTable {
     rows: BTreeMap<Bucket, BucketRow>,
     /// The SLAs among the rows, so that a request finds them without a search of all buckets.
     slas: BTreeMap<Bucket, Sla>,
+    /// The buckets that have secondary indexes, or have had some. They need no row.
+    indexes: BTreeMap<Bucket, Indexes>,
     /// How many of the rows are removals.
     removals: usize,
     /// The table holds no removal up to this version.
@@ -79,6 +83,7 @@ impl BucketTable {
             n,
             rows: BTreeMap::new(),
             slas: BTreeMap::new(),
+            indexes: BTreeMap::new(),
             removals: 0,
             forgotten_up_to: 0,
             greatest_version: 0,

@@ -10,7 +10,7 @@ use crate::config::Recovered;
 use crate::effect::{Column, Effect, StoreWrite};
 use crate::event::{Event, LoadedRow, ScannedRow, StoreResult};
 use crate::node::Node;
-use crate::rows::{self, INDEX, SORTED_INDEX, TAIL};
+use crate::rows::{self, INDEX, SORTED_INDEX, TAIL, TERM};
 
 /// The rows of one node in a map, for tests and experiments. It answers at once, never fails, and
 /// reports every store as synced, although **the rows end with the process**.
@@ -40,7 +40,8 @@ impl MemoryDisk {
             match column {
                 Column::Objects => {}
                 Column::Hints => recovered.count_hint(key, value.len()),
-                Column::Meta if matches!(key.first(), Some(&(INDEX | SORTED_INDEX | TAIL))) => {}
+                Column::Meta
+                    if matches!(key.first(), Some(&(INDEX | SORTED_INDEX | TAIL | TERM))) => {}
                 Column::Meta => recovered.meta.push((key.clone(), Some(value.clone()))),
             }
         }

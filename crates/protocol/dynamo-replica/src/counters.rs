@@ -17,6 +17,8 @@ dynamo_types::counters! {
     update_commands,
     /// Listings that this node coordinated.
     lists_coordinated,
+    /// Pages of queries that this node coordinated. They count as listings too.
+    queries_coordinated,
     /// Explanations that this node coordinated, of what each replica of an object holds.
     explanations_coordinated,
     /// Gets that were answered from equal cached rows, without a merge.
@@ -105,6 +107,12 @@ dynamo_types::counters! {
     rows_indexed,
     /// How often the index of names lacked a record or was damaged, and so was built again.
     index_rebuilds,
+    /// Keys that the builds of secondary indexes have visited.
+    secondary_index_keys_built,
+    /// How often a secondary index lacked a row or may have been damaged, and so was built again.
+    secondary_index_rebuilds,
+    /// Stored values that a secondary index left out, because they or their arrays are too large.
+    values_not_indexed,
     /// Leaves of hash trees that did not match their rows and were corrected.
     leaves_corrected,
     /// Deleted or expired records that were garbage-collected.

@@ -51,3 +51,4 @@ pub use replica::{
 pub use rows::index::{IndexOrder, index_end, index_key_behind, index_range, sorted_index_range};
 pub use rows::logs::log_entries_range;
 pub use rows::report::put_report;
+pub use rows::terms::IndexId;

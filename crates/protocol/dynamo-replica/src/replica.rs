@@ -8,7 +8,7 @@
 //! | [`stores`] | the write batch, the stores in flight, the journal, the late syncs |
 //! | [`copies`] | each partition's role, dot clock, hash tree, reports and dead records |
 //! | [`loads`] | the owner of each load |
-//! | [`cache`], [`index`] | the rows that clients use, and the index of names |
+//! | [`cache`], [`index`] | the rows that clients use, and the indexes of names and terms |
 //! | [`logs`] | the keys that have changed, for the followers of feeds |
 //! | [`chains`] | the large collections that clients use |
 //! | [`schedule`] | the requests whose commands wait for the next turn, or for the shell's worker |

@@ -6,6 +6,7 @@
 //! | hints | intended node (8), then as the key of an object | [`Hint`] |
 //! | meta | `b`, bucket | settings of the bucket |
 //! | meta | `c`, partition (2) | [`Checkpoint`] |
+//! | meta | `d`, bucket | its secondary indexes, as `dynamo-membership` writes them |
 //! | meta | `e`, bucket | the end of the bucket's log of changed keys |
 //! | meta | `f`, bucket, 0, end (8) | [`LogRow`] |
 //! | meta | `h`, bucket | the epochs of that log |
@@ -14,6 +15,7 @@
 //! | meta | `k`, bucket, 0, key | the same |
 //! | meta | `n` | [`CheckpointNames`] |
 //! | meta | `p`, position (16), name length (2), name, offset (4) | a [tail](join_tails) of a large collection |
+//! | meta | `q`, bucket, 0, index (8), term, key | empty: a value of the object has this term |
 //! | meta | `r`, partition (2), member (8) | [`Report`] |
 //! | meta | `m` | all members, as `dynamo-membership` writes them |
 //! | meta | `g`, partition (2) | configuration and promises, as `dynamo-register` writes them |
@@ -28,6 +30,7 @@
 //! | meta | `xf` | empty: the scrub has written heads |
 //! | meta | `xh`, partition (2) | the stamp of the partition's valid heads |
 //! | meta | `xp` | empty: the index may have rows of deleted copies |
+//! | meta | `xq`, bucket, 0, index (8) | the fields of a secondary index and its [`IndexBuild`]; empty while it is dropped |
 //!
 //! The key of an object begins with its position, so a partition is one range to scan, transfer or
 //! delete. The partition is the top bits of the position, so it could even be split without moving
@@ -81,6 +84,7 @@ mod journal;
 pub(crate) mod logs;
 pub(crate) mod report;
 mod tails;
+pub(crate) mod terms;
 mod time;
 
 pub use checkpoint::Checkpoint;
@@ -104,6 +108,8 @@ pub use report::Report;
 pub(crate) use report::put_report;
 pub use tails::{TAIL, join_tails, may_have_tails, object_of_tail, patches_of_tail, tail_range};
 pub(crate) use tails::{begins_with, tail_between, tails_of_positions};
+pub(crate) use terms::IndexId;
+pub use terms::{DEFINITIONS, TERM, definitions_key};
 pub use time::TimeRow;
 
 /// The key of the row that says that the disk has had the cluster's bucket settings.

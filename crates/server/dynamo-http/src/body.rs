@@ -70,13 +70,25 @@ pub(crate) async fn receive(
 
 /// Parses a JSON body, which may come from a file with a byte order mark or in UTF-16.
 pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    parse_with(bytes, |text| dynamo_json::short_errors::from_str(text))
+}
+
+/// Like [`parse_json`], for a type with raw values. An error may quote a whole string before it is cut, so the body
+/// must be small.
+pub(crate) fn parse_raw_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    const ERROR_CHARS_MAX: usize = 300;
+    let cut = |error: serde_json::Error| error.to_string().chars().take(ERROR_CHARS_MAX).collect();
+    parse_with(bytes, |text| serde_json::from_str(text).map_err(cut))
+}
+
+fn parse_with<T>(bytes: &[u8], parse: impl Fn(&str) -> Result<T, String>) -> Result<T, String> {
     let text =
         dynamo_text::decode(bytes).map_err(|error| format!("cannot read the body: {error}"))?;
     // Serde would read a list as the fields in their order, and an empty one as all defaults.
     if text.trim_start().starts_with('[') {
         return Err("the body is a list; send a JSON object".to_owned());
     }
-    dynamo_json::short_errors::from_str(&text)
+    parse(&text)
 }
 
 struct Upload {

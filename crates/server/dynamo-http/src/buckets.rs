@@ -2,6 +2,7 @@
 
 pub(crate) mod contents;
 pub(crate) mod deletion;
+pub(crate) mod indexes;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -11,8 +12,9 @@ use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use dynamo_json::measurements::Measurements;
-use dynamo_json::{SizeBody, SlaBody, fields};
+use dynamo_json::{IndexBody, SizeBody, SlaBody, fields};
 use dynamo_messages::feed::FeedSetting;
+use dynamo_messages::index::Index;
 use dynamo_messages::{Reply, Request as StoreRequest, RequestExtras};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Quorum, QuorumScope, Retention, Sla};
 use http::{Request, Response, Uri};
@@ -41,6 +43,10 @@ struct BucketBody<'a> {
     bucket: dynamo_json::BucketBody<'a>,
     n: u8,
     limits: LimitsBody,
+    /// The secondary indexes, if there are any. A change of the settings keeps them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    indexes: Vec<IndexBody>,
     /// Only in the answer to a change.
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<&'static str>,
@@ -65,12 +71,19 @@ impl<'a> BucketBody<'a> {
         Self {
             bucket: dynamo_json::BucketBody::new(bucket, *settings, policy, version),
             warning: None,
+            indexes: Vec::new(),
             n: facts.replication.get(),
             limits: LimitsBody {
                 value_bytes_max: facts.limits.value_bytes_max,
                 siblings_max: facts.limits.siblings_max,
             },
         }
+    }
+
+    /// Takes those of these indexes that belong to the bucket.
+    fn with_indexes(self, bucket: &Bucket, all: &[Index]) -> Self {
+        let own = all.iter().filter(|index| index.bucket == *bucket);
+        Self { indexes: own.cloned().map(IndexBody::from).collect(), ..self }
     }
 
     fn with_retention(self, retention: Option<Retention>) -> Self {
@@ -166,6 +179,10 @@ struct ChangeBody {
     #[serde(rename = "warning")]
     #[schema(value_type = Option<Value>)]
     _warning: Option<serde::de::IgnoredAny>,
+    /// Ignored, because indexes have their own routes.
+    #[serde(rename = "indexes")]
+    #[schema(value_type = Option<Value>)]
+    _indexes: Option<serde::de::IgnoredAny>,
 }
 
 /// An SLA is the goal of the other settings, and programs that know nothing of it must not drop it.
@@ -228,8 +245,9 @@ pub(crate) async fn get(
     let bucket = target::bucket(uri.path(), "/v1/buckets/")?;
     Query::parse(uri.query())?.finish()?;
     let facts = state.present_facts()?;
+    let indexes = indexes::of(&state, Some(&bucket)).await?;
     let request = StoreRequest::GetBucket { bucket }.for_replication(Some(facts.replication));
-    bucket_response(&facts, state.ask(request).await?, None)
+    bucket_response(&facts, state.ask(request).await?, &indexes, None)
 }
 
 /// Get what the nodes have measured of a bucket
@@ -284,8 +302,9 @@ pub(crate) async fn put(
     let mut extras = RequestExtras::default();
     (extras.policy, extras.replication) = (Some(policy), Some(facts.replication));
     extras.feed = feed;
+    let indexes = indexes::of(&state, Some(&bucket)).await?;
     let change = StoreRequest::PutBucket { bucket, settings }.with(extras);
-    bucket_response(&facts, state.ask(change).await?, warning)
+    bucket_response(&facts, state.ask(change).await?, &indexes, warning)
 }
 
 async fn current_sla(state: &HttpState, bucket: Bucket) -> Result<Option<Sla>, Problem> {
@@ -331,12 +350,14 @@ fn parse_settings(
 fn bucket_response(
     facts: &HttpFacts,
     reply: Reply,
+    indexes: &[Index],
     warning: Option<&'static str>,
 ) -> Result<Response<Body>, Problem> {
     let (reply, extras) = reply.into_parts();
     match reply {
         Reply::Bucket { bucket, settings, version } => {
             let body = BucketBody::new(facts, &bucket, &settings, extras.policy(0), version);
+            let body = body.with_indexes(&bucket, indexes);
             Ok(json(&BucketBody { warning, ..body.with_retention(extras.retention(0)) }))
         }
         other => Err(unexpected(other)),
@@ -364,15 +385,18 @@ pub(crate) async fn list(
     query.finish()?;
     let facts = state.present_facts()?;
     let request = StoreRequest::ListBuckets.for_replication(Some(facts.replication));
+    let indexes = indexes::of(&state, None).await?;
     let (reply, extras) = state.ask(request).await?.into_parts();
     match reply {
         Reply::Buckets(buckets) => {
             let known = buckets.iter().enumerate().filter(|(_, b)| scope.contains(b.0.as_str()));
             let bodies = known.map(|(index, (bucket, settings, version))| {
                 let policy = extras.policy(index);
-                let bucket = BucketBody::new(&facts, bucket, settings, policy, *version);
+                let body = BucketBody::new(&facts, bucket, settings, policy, *version);
                 ListedBucketBody {
-                    bucket: bucket.with_retention(extras.retention(index)),
+                    bucket: body
+                        .with_retention(extras.retention(index))
+                        .with_indexes(bucket, &indexes),
                     size: None,
                 }
             });

@@ -7,7 +7,7 @@
 //! | 1 | [`VERSION`] |
 //! | 1 | the [`Kind`] |
 //! | 4 | a digest of the bucket's name |
-//! | 4 | a digest of the prefix |
+//! | 4 | a digest of the prefix, or of a query's index and fixed conditions |
 //! | any | the position, which only the route interprets |
 //! | 4 | a digest of all of the above |
 //!
@@ -37,11 +37,20 @@ pub(crate) enum Kind {
     Descending = 3,
     Buckets = 4,
     Deletion = 5,
+    AscendingQuery = 6,
+    DescendingQuery = 7,
 }
 
 impl Kind {
-    const ALL: [Self; 5] =
-        [Self::RingOrder, Self::Ascending, Self::Descending, Self::Buckets, Self::Deletion];
+    const ALL: [Self; 7] = [
+        Self::RingOrder,
+        Self::Ascending,
+        Self::Descending,
+        Self::Buckets,
+        Self::Deletion,
+        Self::AscendingQuery,
+        Self::DescendingQuery,
+    ];
 
     fn description(self) -> &'static str {
         match self {
@@ -50,6 +59,8 @@ impl Kind {
             Self::Descending => "a listing with `order=desc`",
             Self::Buckets => "the list of buckets",
             Self::Deletion => "a bucket deletion",
+            Self::AscendingQuery => "a query in ascending order",
+            Self::DescendingQuery => "a query in descending order",
         }
     }
 }
@@ -112,7 +123,9 @@ impl Scope {
         } else if *bucket != self.bucket {
             "another bucket".to_owned()
         } else if *prefix != self.prefix {
-            "another `prefix`".to_owned()
+            let is_query = matches!(kind, Kind::AscendingQuery | Kind::DescendingQuery);
+            if is_query { "another index, `equal` or `prefix`" } else { "another `prefix`" }
+                .to_owned()
         } else {
             return Ok(Bytes::copy_from_slice(position));
         };

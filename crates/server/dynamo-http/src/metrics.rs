@@ -25,6 +25,9 @@ pub(crate) fn route_of(method: &Method, uri: &Uri) -> Route {
     if path.starts_with(target::MULTI_GET) {
         return if is_snapshot(uri) { Route::Get } else { Route::MultiGet };
     }
+    if path.starts_with(target::QUERY) {
+        return Route::Query;
+    }
     if path.starts_with(target::COMMIT) {
         return Route::Put;
     }

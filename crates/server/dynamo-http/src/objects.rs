@@ -1,6 +1,6 @@
 //! Objects: get, put, renew, and delete. `typed` serves typed buckets.
 //!
-//! `listing` and `multi_get` serve many keys. They read values with `batches`, and encode them with
+//! `listing`, `query` and `multi_get` serve many keys. They read values with `batches`, and encode them with
 //! `objects_body`. `batch_write` puts and deletes many keys. `commit` and `snapshot` write and read several
 //! keys of one group atomically. `operations` parses batch writes and commits.
 
@@ -11,6 +11,7 @@ pub(crate) mod listing;
 pub(crate) mod multi_get;
 mod objects_body;
 mod operations;
+pub(crate) mod query;
 mod snapshot;
 pub(crate) mod typed;
 

@@ -45,6 +45,7 @@ macro_rules! routes {
 routes! {
     objects::listing::list => Some(Read),
     objects::multi_get::get => Some(Read),
+    objects::query::query => Some(Read),
     objects::get => Some(Read),
     objects::put => Some(Write),
     objects::renew => Some(Write),
@@ -59,6 +60,9 @@ routes! {
     buckets::get => Some(Read),
     buckets::put => Some(Admin),
     buckets::deletion::delete => Some(Admin),
+    buckets::indexes::list => Some(Read),
+    buckets::indexes::create => Some(Admin),
+    buckets::indexes::drop => Some(Admin),
     buckets::measurements => Some(Monitor),
     cluster::members => Some(Read),
     cluster::ring => Some(Read),

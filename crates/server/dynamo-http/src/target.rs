@@ -19,7 +19,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 use crate::problem::{Problem, ProblemKind};
 
 /// Keys in a page if the request sets no `limit`.
-const LIST_LIMIT_DEFAULT: u32 = 100;
+pub(crate) const LIST_LIMIT_DEFAULT: u32 = 100;
 
 const BROKEN_ESCAPE: &str = "`%` needs two hexadecimal digits; write a percent sign as `%25`";
 
@@ -39,6 +39,8 @@ pub(crate) const OBJECTS: &str = "/v1/kv/";
 pub(crate) const MULTI_GET: &str = "/v1/get/";
 /// Path prefix of batch writes.
 pub(crate) const BATCH_WRITE: &str = "/v1/write/";
+/// Path prefix of queries.
+pub(crate) const QUERY: &str = "/v1/query/";
 /// Path prefix of commits.
 pub(crate) const COMMIT: &str = "/v1/commit/";
 /// Path prefix of explanations, which show what each replica of an object holds.
@@ -47,8 +49,8 @@ pub(crate) const EXPLAIN: &str = "/v1/explain/";
 pub(crate) const CHANGES: &str = "/v1/changes/";
 
 /// The prefixes that are followed by a bucket.
-pub(crate) const BEFORE_BUCKET: [&str; 7] =
-    [OBJECTS, MULTI_GET, BATCH_WRITE, COMMIT, EXPLAIN, CHANGES, "/v1/buckets/"];
+pub(crate) const BEFORE_BUCKET: [&str; 8] =
+    [OBJECTS, MULTI_GET, QUERY, BATCH_WRITE, COMMIT, EXPLAIN, CHANGES, "/v1/buckets/"];
 
 /// The object that a path names after the prefix.
 pub(crate) fn object(path: &str, prefix: &str) -> Result<ObjectName, Problem> {
@@ -74,6 +76,20 @@ pub(crate) fn bucket_of_object(path: &str) -> Cow<'_, [u8]> {
 /// The bucket that a path names right after the prefix.
 pub(crate) fn bucket(path: &str, prefix: &str) -> Result<Bucket, Problem> {
     parse_bucket(path.strip_prefix(prefix).unwrap_or(""))
+}
+
+/// The bucket and the index that a path names after the prefix, with a separator between them.
+pub(crate) fn index(
+    path: &str,
+    prefix: &str,
+    separator: &str,
+) -> Result<(Bucket, String), Problem> {
+    let rest = path.strip_prefix(prefix).unwrap_or("");
+    let (bucket, name) = rest.rsplit_once(separator).unwrap_or((rest, ""));
+    let bucket = parse_bucket(bucket)?;
+    let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy().into_owned();
+    dynamo_terms::check_name(&name).map_err(|error| invalid(error.to_string()))?;
+    Ok((bucket, name))
 }
 
 fn parse_bucket(encoded: &str) -> Result<Bucket, Problem> {

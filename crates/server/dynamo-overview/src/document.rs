@@ -88,6 +88,9 @@ impl Overview {
         summary.divergent_keys.retain(|name| {
             shows_keys && name.split_once('/').is_some_and(|(bucket, _)| is_known(bucket))
         });
+        let builds = self.facts.reports().flat_map(|(_, figures)| &figures.index_builds);
+        let built = builds.map(|build| &build.bucket);
+        summary.hidden_builds = built.filter(|name| !is_known(name)).cloned().collect();
         let mut counts = vec![0];
         // The default quorum comes first, and the others follow in the order of the facts.
         for (quorum, names) in summary.quorums[1..].iter_mut().zip(self.facts.buckets.values()) {

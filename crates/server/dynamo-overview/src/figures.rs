@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::Access;
 use crate::fills::{CopySizes, Gain, Size};
+use crate::index_builds::IndexBuild;
 use crate::partition_sizes::LargeCopy;
 
 /// The latency bound of requests that are slower than the histograms' last bucket.
@@ -56,6 +57,8 @@ pub struct Figures {
     pub shared_sizes: BTreeMap<u64, Size>,
     /// The first few copies above the supported size. Empty up to release 0.1.5.
     pub large_copies: Vec<LargeCopy>,
+    /// The secondary indexes that the node is still building.
+    pub index_builds: Vec<IndexBuild>,
     /// The recent progress of repairs, refills and transfers to the member. `None` if there was none.
     pub gain: Option<Gain>,
     /// The partitions for which the member has forgotten its promises.

@@ -108,6 +108,7 @@ impl Judge<'_> {
             certificates::expiring(self.facts),
             self.sla_missed_in_hour(),
             partition_sizes::partition_too_large(self.facts),
+            crate::index_builds::index_building(self.facts, &self.summary.hidden_builds),
             self.members_run_out(),
             self.copies_uneven(),
             self.one_copy(),

@@ -25,6 +25,7 @@ pub mod facts;
 pub mod figures;
 pub mod fills;
 pub mod findings;
+pub mod index_builds;
 mod old_backups;
 pub mod partition_sizes;
 pub mod reach;

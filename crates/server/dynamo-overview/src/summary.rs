@@ -33,6 +33,9 @@ pub struct Summary {
     /// The divergent keys that the reader may see, as `bucket/key`.
     #[serde(skip)]
     pub(crate) divergent_keys: BTreeSet<String>,
+    /// The buckets with an unfinished index that the reader may not know.
+    #[serde(skip)]
+    pub(crate) hidden_builds: BTreeSet<String>,
     /// Whether the reader may know the clients of all buckets, and their principals.
     #[serde(skip)]
     pub(crate) shows_clients: bool,
@@ -121,6 +124,7 @@ impl Summary {
             transfers: transfers(facts),
             slas: slas::of(facts),
             hidden_slas: Vec::new(),
+            hidden_builds: BTreeSet::new(),
             shows_clients: true,
             divergent_keys: facts.reports().flat_map(|(_, f)| f.divergent_keys.clone()).collect(),
         }

@@ -45,11 +45,13 @@ pub(crate) fn storage_column(column: Column) -> dynamo_storage::Column {
     })
 }
 
-/// The storage engine's column for a row, or for a range that begins with it. The index of names,
+/// The storage engine's column for a row, or for a range that begins with it. The indexes,
 /// the tails and the logs grow with the data, so they lie apart from the rows that a start reads.
 pub(crate) fn column_of_row(column: Column, key: &[u8]) -> dynamo_storage::Column {
     match (column, key) {
-        (Column::Meta, [rows::INDEX | rows::SORTED_INDEX, ..]) => dynamo_storage::Column(3),
+        (Column::Meta, [rows::INDEX | rows::SORTED_INDEX | rows::TERM, ..]) => {
+            dynamo_storage::Column(3)
+        }
         (Column::Meta, [rows::TAIL, ..]) => dynamo_storage::Column(4),
         (Column::Meta, [rows::LOG_ENTRIES, ..]) => dynamo_storage::Column(5),
         _ => storage_column(column),

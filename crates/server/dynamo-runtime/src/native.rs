@@ -264,6 +264,9 @@ fn forbidden(request: &Request) -> Reply {
         Request::PutBucket { .. } | Request::RemoveBucket { .. } => {
             (Invalid::Settings, "changing bucket settings")
         }
+        Request::PutIndex(_) | Request::DropIndex { .. } => {
+            (Invalid::Settings, "changing an index")
+        }
         Request::DeleteKeys { .. } => (Invalid::Settings, "deleting a bucket"),
         Request::Revoke { .. } => (Invalid::Change, "revoking a certificate"),
         _ => (Invalid::Change, "a membership change"),

@@ -25,7 +25,7 @@ pub(crate) fn adds_no_value(
     } else if key == rows::index_build_key() || key == rows::sorted_index_build_key() {
         // Each page of the build stores this row, so refusing it makes the build wait for space.
         return !matches!(IndexBuild::decode(row), Some(IndexBuild::Before(at)) if !at.is_empty());
-    } else if key == rows::head_fill_key() {
+    } else if key == rows::head_fill_key() || key.first() == Some(&rows::TERM) {
         return false;
     } else if key.first() == Some(&rows::TAIL) {
         return rows::patches_of_tail(row).is_some_and(|it| State::patches_add_nothing(&it));

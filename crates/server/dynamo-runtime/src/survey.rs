@@ -318,6 +318,9 @@ impl Survey {
             incomplete_copies: Some(shell.node.incomplete_copies().collect()),
             sizes: Some(crate::copy_sizes::of(shell.node)),
             large_copies: crate::copy_sizes::large(shell.node),
+            index_builds: dynamo_overview::index_builds::IndexBuild::among(
+                shell.node.index_builds(),
+            ),
             shared_sizes: crate::copy_sizes::shared(self.own, shell.node),
             access: self.access.figures(),
             hid_buckets_seconds: (self.hid_buckets_at)

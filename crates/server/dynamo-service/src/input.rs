@@ -152,6 +152,7 @@ pub enum AskError {
 #[derive(Debug, Clone, Default)]
 pub struct Standing {
     is_starting: Arc<AtomicBool>,
+    lists_indexes: Arc<AtomicBool>,
     is_removed: Arc<AtomicBool>,
     awaits_any_member: Arc<AtomicBool>,
     /// The shown N, or 0 until the event loop has told it.
@@ -170,6 +171,18 @@ impl Standing {
     /// A node starts again after it has stood still.
     pub fn set_starting(&self, is_starting: bool) {
         self.is_starting.store(is_starting, Ordering::Relaxed);
+    }
+
+    /// Whether listeners may add [`Request::ListIndexes`] to the requests of older routes. A program that puts its
+    /// own state machine behind them may not know it.
+    #[must_use]
+    pub fn lists_indexes(&self) -> bool {
+        self.lists_indexes.load(Ordering::Relaxed)
+    }
+
+    /// See [`lists_indexes`](Self::lists_indexes).
+    pub fn offer_indexes(&self) {
+        self.lists_indexes.store(true, Ordering::Relaxed);
     }
 
     /// Tells the listeners the N to which requests refer.

@@ -55,6 +55,7 @@ pub enum Route {
     Other,
     MultiGet,
     BatchWrite,
+    Query,
 }
 
 impl Route {
@@ -70,6 +71,7 @@ impl Route {
             | Request::ListFrom { .. }
             | Request::ListObjects { .. }
             | Request::ListRange(_) => Self::List,
+            Request::Query(_) => Self::Query,
             Request::Changes(_) => Self::Changes,
             _ => Self::Other,
         }
@@ -90,6 +92,7 @@ impl Route {
             Self::Other => "other",
             Self::MultiGet => "multi_get",
             Self::BatchWrite => "batch_write",
+            Self::Query => "query",
         }
     }
 }

@@ -4,6 +4,7 @@
 
 use dynamo_messages::datatypes::CommandError;
 use dynamo_messages::feed::FeedRefusal;
+use dynamo_messages::index::IndexRefusal;
 use dynamo_messages::{Failure, Invalid};
 use http::StatusCode;
 
@@ -75,6 +76,8 @@ problems! {
     NotFound = NOT_FOUND, "not-found", "There is no such path";
     /// A key without a value.
     NoSuchObject = NOT_FOUND, "no-such-object", "The key has no value";
+    /// A query of an index that the bucket does not have.
+    NoSuchIndex = NOT_FOUND, "no-such-index", "The bucket has no such index";
     /// A method that the path does not have.
     MethodNotAllowed = METHOD_NOT_ALLOWED, "method-not-allowed", "The method is not allowed";
     /// A request that did not arrive in time.
@@ -89,6 +92,8 @@ problems! {
     ChangeRefused = CONFLICT, "change-refused", "This membership change is not possible";
     /// A request for the feed of a bucket that has none.
     ChangesOff = CONFLICT, "changes-off", "The bucket has no feed of changes";
+    /// An index whose name is taken by an index of other fields.
+    IndexExists = CONFLICT, "index-exists", "The index exists with other fields";
     /// A cursor after which the feed may lack changes.
     ChangesLost = GONE, "changes-lost", "Changes since the cursor may be missing";
     /// A key of a linearizable bucket that is not as the request demands; nothing was applied.
@@ -121,8 +126,8 @@ problems! {
     NotReady = SERVICE_UNAVAILABLE, "not-ready", "The node is not ready";
     /// The node is stopping; this request was not applied.
     Stopping = SERVICE_UNAVAILABLE, "stopping", "The node is stopping";
-    /// Too few replicas have a complete sorted index for a range read.
-    IndexBuilding = SERVICE_UNAVAILABLE, "index-building", "The sorted index is still being built";
+    /// Too few replicas have the complete index that a range read or a query needs.
+    IndexBuilding = SERVICE_UNAVAILABLE, "index-building", "The index is still being built";
     /// The client's deadline passed before the request could start; this attempt was not applied.
     DeadlinePassed = SERVICE_UNAVAILABLE, "deadline-passed", "The deadline has passed";
     /// It is not known whether the put takes effect.
@@ -142,6 +147,16 @@ impl ProblemKind {
             Failure::Overloaded { .. } => Self::Overloaded,
             Failure::StorageFull => Self::StorageFull,
             Failure::StorageFailed => Self::StorageFailed,
+        }
+    }
+
+    /// The kind of a refusal that concerns a secondary index.
+    #[must_use]
+    pub fn of_index_refusal(reason: IndexRefusal) -> Self {
+        match reason {
+            IndexRefusal::Unknown => Self::NoSuchIndex,
+            IndexRefusal::Conflict => Self::IndexExists,
+            _ => Self::IndexBuilding,
         }
     }
 

@@ -63,12 +63,15 @@ impl Backup<'_> {
             let cursor = earlier.final_cursors.get(&earlier.heading.name).cloned().flatten();
             self.save_objects(&details, keys, cursor).await?;
         }
+        let indexes = self.metadata.indexes().await?;
         for bucket in buckets.iter().filter(|bucket| !earlier.buckets.contains(bucket)) {
             let details = self.metadata.settings(bucket).await?;
             let mut heading = Heading::of(bucket);
             heading.settings = (details.version > 0)
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
             heading.changes_ms = details.retention.map(|it| it.milliseconds().into());
+            let own = indexes.iter().filter(|index| index.bucket == *bucket);
+            heading.indexes = own.cloned().map(Into::into).collect();
             let keys = self.choose_keys(&details, &mut heading).await;
             let cursor = heading.cursor.clone();
             self.send(Step::Bucket(heading)).await?;

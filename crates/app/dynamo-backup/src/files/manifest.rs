@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use dynamo_bulk::saved_revocation::SavedRevocation;
 use dynamo_bulk::saved_settings::SavedSettings;
 use dynamo_client::Bucket;
+use dynamo_json::IndexBody;
 use dynamo_types::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -66,6 +67,9 @@ pub(crate) struct Heading {
     /// The retention of the bucket's feed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) changes_ms: Option<u64>,
+    /// Releases up to 0.1.5 neither write nor read these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) indexes: Vec<IndexBody>,
     /// Where the next backup continues in the feed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cursor: Option<String>,

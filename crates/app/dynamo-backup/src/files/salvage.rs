@@ -49,7 +49,7 @@ pub(super) fn adopt(
             return unusable("belongs to another backup");
         }
         let saved = report.buckets.entry(Bucket::parse(bucket.clone())?);
-        let heading = Heading { name: bucket, settings, changes_ms, cursor: None, full };
+        let heading = Heading { name: bucket, settings, changes_ms, full, ..Heading::default() };
         let saved = saved.or_insert(SavedBucket { heading, ..SavedBucket::default() });
         saved.parts.insert(number, Part::new(part, file.len(), blake3::hash(&file)));
         return Ok(Ok(()));

@@ -84,8 +84,9 @@ impl Target {
             }
             settings = fitted.settings;
         } else if differs {
-            // A removal of the settings would also end the feed.
-            if before.retention.is_some() {
+            // A removal of the settings would also end the feed, and drop the indexes.
+            let has_indexes = metadata.indexes().await?.iter().any(|index| index.bucket == *bucket);
+            if before.retention.is_some() || has_indexes {
                 let n = Some(replication);
                 confirmed(client.set_bucket_for(bucket, defaults, default_policy, n).await)?;
             } else {

@@ -318,7 +318,7 @@ pub(super) fn receipt_line(
 }
 
 /// Like the body of an HTTP 300, except that a missing `expires_at` is null instead of absent.
-fn object_json(object: &Object) -> serde_json::Value {
+pub(super) fn object_json(object: &Object) -> serde_json::Value {
     let sibling = |sibling: &dynamo_client::SiblingReply| {
         json!({
             "value": STANDARD.encode(&sibling.value),

@@ -449,6 +449,10 @@ impl Store {
             Request::Revoke { .. } => panic!("real nodes serve revocations"),
             Request::Time => Reply::Time(WallTime(0)),
             Request::Revocations => Reply::Revocations(Vec::new()),
+            Request::ListIndexes { .. } => Reply::Indexes(Vec::new()),
+            Request::PutIndex(_) | Request::DropIndex { .. } | Request::Query(_) => {
+                panic!("real nodes serve indexes")
+            }
             Request::Measurements { .. } => panic!("only real nodes report this"),
             Request::Activity => Reply::Activity(self.overviews[0].clone()),
             // As if a writer recreated each key immediately.

@@ -230,7 +230,7 @@ impl Client {
         }
     }
 
-    /// Removes a bucket's settings, policy and feed, which frees its place among the buckets with
+    /// Removes a bucket's settings, policy, feed and indexes, which frees its place among the buckets with
     /// settings. Its objects stay, under the defaults. Returns once a majority of the members has
     /// stored the removal.
     ///
@@ -253,13 +253,16 @@ impl Client {
         }
     }
 
-    async fn change_settings(&self, request: Request) -> Result<BucketDetails, SettingsError> {
-        // This request cannot tell the node how long to try. Half the timeout lets the node report
-        // its own failure, and leaves time for a second attempt.
+    /// A change of settings cannot tell the node how long to try. Half the timeout lets the node report
+    /// its own failure, and leaves time for a second attempt.
+    pub(super) fn options_for_settings(&self) -> CallOptions {
         let attempt_timeout = Some(self.inner.attempt_timeout.max(self.inner.timeout / 2));
-        let options = CallOptions { attempt_timeout, changes: true, ..CallOptions::default() };
+        CallOptions { attempt_timeout, changes: true, ..CallOptions::default() }
+    }
+
+    async fn change_settings(&self, request: Request) -> Result<BucketDetails, SettingsError> {
         let id = RequestId(0);
-        let answered = self.call(options, |_| request.clone()).await;
+        let answered = self.call(self.options_for_settings(), |_| request.clone()).await;
         let (_, reply) = answered.map_err(|failed| SettingsError::of(failed, id))?;
         details(reply).ok_or(SettingsError::OutcomeUnknown { reached: 0, needed: 0, request: id })
     }

@@ -37,6 +37,7 @@ mod http_input;
 mod http_objects;
 mod https;
 mod incompleteness;
+mod indexes;
 mod joining;
 mod large_keys;
 mod linearizable;

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use dynamo_messages::datatypes::Command;
 use dynamo_messages::feed::FeedRequest;
+use dynamo_messages::index::{Index, QueryRequest, Search};
 use dynamo_messages::range::{KeyRange, RangeRequest};
 use dynamo_messages::{
     Commit, CommitOperation, Failure, Options, Reply, Request, Snapshot, Update,
@@ -60,6 +61,9 @@ fn http_table(address: SocketAddr) -> Vec<String> {
             let is_typed = pattern.is_some_and(|it| it.starts_with("^@") && !it.starts_with("^@?"));
             let bucket = if is_typed { "@b" } else { "b" };
             let target = path.replace("{bucket}", bucket).replace("{key}", "k");
+            // A query would fail while the index that this test creates is being built.
+            let index = if path.starts_with("/v1/query/") { "absent" } else { "i" };
+            let target = target.replace("{index}", index);
             assert!(!target.contains('{'), "this test has no value for a parameter of {path}");
             let method = method.to_uppercase();
             let cells = cells(address, (&method, &target), operation);
@@ -172,6 +176,10 @@ fn samples() -> Vec<Request> {
         put_bucket(),
         Request::DeleteKeys { bucket: bucket(), after: None, options },
         Request::RemoveBucket { bucket: bucket() },
+        Request::Query(QueryRequest::new(bucket(), Search::new("i".into(), Bytes::new()), 1)),
+        Request::ListIndexes { bucket: None },
+        Request::PutIndex(Index::new(bucket(), "i".into(), vec!["city".into()])),
+        Request::DropIndex { bucket: bucket(), name: "i".into() },
         Request::Overview,
         Request::Measurements { bucket: bucket() },
         Request::Activity,

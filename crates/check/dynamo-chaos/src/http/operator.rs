@@ -201,6 +201,20 @@ impl HttpClient {
             .with_context(|| format!("cannot put the settings of {bucket}"))
     }
 
+    /// Creates a secondary index of one field.
+    pub async fn create_index(
+        &self,
+        address: SocketAddr,
+        bucket: &Bucket,
+        name: &str,
+        field: &str,
+    ) -> Result<()> {
+        let path = format!("/v1/buckets/{bucket}/indexes/{name}");
+        let body = serde_json::json!({ "fields": [field] });
+        let answer = self.call(address, Method::PUT, &path, Some(body)).await?;
+        successful(&answer).map(drop).with_context(|| format!("cannot index {bucket}"))
+    }
+
     /// Runs commands on a typed value, and returns their results.
     pub(crate) async fn update(
         &self,

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use dynamo_messages::datatypes::{Command, Kind, Script};
 use dynamo_messages::feed::FeedRequest;
+use dynamo_messages::index::{Index, QueryRequest, Search};
 use dynamo_messages::range::{KeyRange, Order, RangeRequest};
 use dynamo_messages::{
     ClusterChange, Commit, CommitOperation, Mutation, Options, Precondition, Request, Snapshot,
@@ -38,6 +39,8 @@ pub(super) enum Value {
     Group,
     /// A group whose 32 keys all have the largest value. A leader must read them to refuse a snapshot.
     LargeGroup,
+    /// The largest JSON value under the most indexes, with the longest array in each.
+    Indexed,
 }
 
 impl Value {
@@ -114,6 +117,7 @@ const HASH: &[Value] = &[Value::Hash];
 const SORTED_SET: &[Value] = &[Value::SortedSet];
 const LISTED: &[Value] = &[Value::Set, Value::ManyKeys];
 const GROUPS: &[Value] = &[Value::Group, Value::LargeGroup];
+const INDEXED: &[Value] = &[Value::Indexed];
 const NONE: &[Value] = &[];
 
 /// The values, the names of the commands, and the words that they all take.
@@ -224,6 +228,11 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (&[Value::ManyKeys], "list_changes", "GET /v1/changes/BUCKET?cursor=CURSOR&key=none&wait_ms=1", ""),
     (HASH, "delete_bucket", "DELETE /v1/buckets/BUCKET", ""),
     (HASH, "list_buckets", "GET /v1/buckets", ""),
+    (INDEXED, "put_object", "PUT /v1/kv/BUCKET/KEY", "VALUE"),
+    (INDEXED, "query_index", "POST /v1/query/BUCKET/0", r#"{"limit":1000}"#),
+    (NONE, "list_indexes", "GET /v1/buckets/other/indexes", ""),
+    (NONE, "create_index", "PUT /v1/buckets/other/indexes/i", r#"{"fields":["a"]}"#),
+    (NONE, "drop_index", "DELETE /v1/buckets/other/indexes/i", ""),
     (NONE, "get_bucket", "GET /v1/buckets/other", ""),
     (NONE, "put_bucket", "PUT /v1/buckets/other", "{}"),
     (NONE, "get_measurements", "GET /v1/buckets/other/measurements", ""),
@@ -274,6 +283,10 @@ const NATIVE: &[(&[Value], &str, Make)] = &[
     (&[Value::ManyKeys], "Changes", |to, _| Request::Changes(FeedRequest::new(to.name.bucket.clone(), to.cursor.clone()))),
     (HASH, "BucketSizes", |_, _| Request::BucketSizes { after: None, options: Options::default() }),
     (HASH, "DeleteKeys", |to, _| Request::DeleteKeys { bucket: to.name.bucket.clone(), after: None, options: Options::default() }),
+    (INDEXED, "Query", |to, _| Request::Query(QueryRequest::new(to.name.bucket.clone(), Search::new("0".into(), all_terms()), 1000))),
+    (NONE, "ListIndexes", |_, _| Request::ListIndexes { bucket: None }),
+    (NONE, "PutIndex", |to, _| Request::PutIndex(Index::new(to.name.bucket.clone(), "i".into(), vec!["a".into()]))),
+    (NONE, "DropIndex", |to, _| Request::DropIndex { bucket: to.name.bucket.clone(), name: "i".into() }),
     (NONE, "GetBucket", |to, _| Request::GetBucket { bucket: to.name.bucket.clone() }),
     (NONE, "PutBucket", |to, _| Request::PutBucket { bucket: to.name.bucket.clone(), settings: settings() }),
     (NONE, "RemoveBucket", |to, _| Request::RemoveBucket { bucket: to.name.bucket.clone() }),
@@ -305,6 +318,10 @@ fn commit(to: &Target, id: RequestId, content: Option<Content>) -> Request {
         operation
     };
     Request::Commit(Commit::new(to.group().map(operation).collect(), id))
+}
+
+fn all_terms() -> Bytes {
+    dynamo_terms::Query::default().encode().expect("a query without conditions is valid").into()
 }
 
 fn settings() -> BucketSettings {

@@ -131,7 +131,9 @@ impl State {
                 matches!(self, Self::Cached | Self::Linearizable)
             }
             // A plain object always has siblings, and no cache holds one of this size.
-            Some(Value::Object) => matches!(self, Self::Cached | Self::Linearizable),
+            Some(Value::Object | Value::Indexed) => {
+                matches!(self, Self::Cached | Self::Linearizable)
+            }
             Some(Value::String) => !matches!(self, Self::Deleted | Self::Uncached),
             Some(Value::Hash) => true,
             Some(Value::Set | Value::SortedSet) => self != Self::Deleted,

@@ -11,6 +11,7 @@ use dynamo_chaos::clock::{POLL_INTERVAL, now, pause};
 use dynamo_chaos::cluster::{Cluster, NodeProgram, SERVE_REDIS};
 use dynamo_chaos::http::{Change, HttpClient, Query};
 use dynamo_checker::history::HostIndex;
+use dynamo_terms::{ELEMENTS_MAX, INDEXES_MAX};
 use dynamo_testbed::redis::{Cmd, Connection, Value as Reply, command};
 use dynamo_transport::{EndpointConfig, HelloConfig, Limits};
 use dynamo_types::limits::{COMMIT_BYTES_MAX, SNAPSHOT_BYTES_MAX, TRANSACTION_KEYS_MAX};
@@ -90,6 +91,14 @@ impl Target {
     }
 }
 
+/// A JSON object of at most this size, which has an array of distinct strings for each index.
+fn indexed_value(bytes: usize) -> Bytes {
+    let width = (bytes / INDEXES_MAX / ELEMENTS_MAX).saturating_sub(4);
+    let strings = Vec::from_iter((0..ELEMENTS_MAX).map(|number| format!("{number:.<width$}")));
+    let arrays = (0..INDEXES_MAX).map(|number| (number.to_string(), json!(strings)));
+    serde_json::Value::from_iter(arrays).to_string().into()
+}
+
 /// Three characters, so that a collection has as many members as its limit allows. The first is "000".
 pub(super) fn member(number: usize) -> Vec<u8> {
     const DIGITS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -153,6 +162,8 @@ impl Stage {
             }
             Some(Value::Object | Value::SmallObject) => "objects",
             Some(Value::Group | Value::LargeGroup) => ":+groups",
+            Some(Value::Indexed) if self.state == State::Linearizable => ":indexed",
+            Some(Value::Indexed) => "indexed",
             Some(_) => typed.as_str(),
         };
         let key = match value {
@@ -162,6 +173,10 @@ impl Stage {
         };
         if let Some(group) = value.filter(|it| it.is_group()) {
             return Ok(Target::new(object(bucket, key), self.size_of(group), TRANSACTION_KEYS_MAX));
+        }
+        if value == Some(Value::Indexed) {
+            let value = indexed_value(self.size_of(Value::Indexed));
+            return Ok(Target { value, ..Target::new(object(bucket, key), 0, 1) });
         }
         let named = self.size_of(value.unwrap_or(Value::Set)).min(NAMED_MAX / self.shrink);
         let value_bytes = self.size_of(value.filter(|it| it.is_small()).unwrap_or(Value::Object));
@@ -174,7 +189,9 @@ impl Stage {
             if self.state == State::Linearizable { VALUE_BYTES_MAX } else { COLLECTION_BYTES_MAX };
         let room = limit / self.shrink - 100;
         match value {
-            Value::Object | Value::String | Value::LargeGroup => VALUE_BYTES_MAX / self.shrink,
+            Value::Object | Value::String | Value::LargeGroup | Value::Indexed => {
+                VALUE_BYTES_MAX / self.shrink
+            }
             Value::Group => SNAPSHOT_BYTES_MAX / TRANSACTION_KEYS_MAX / self.shrink,
             Value::SmallObject | Value::SmallString => SMALL_BYTES / self.shrink,
             Value::ManyKeys => LISTED_KEYS / self.shrink,
@@ -198,6 +215,7 @@ impl Stage {
                     self.write(&name, Some(target.value.clone())).await?;
                 }
             }
+            (Some(Value::Indexed), _) => self.fill_indexes(&target).await?,
             (Some(Value::ManyKeys), _) => self.fill_database(&target).await?,
             (Some(Value::Object), _) => self.fill_object(&target, SIBLINGS).await?,
             (Some(value), State::Deleted) => {
@@ -226,6 +244,17 @@ impl Stage {
             target.cursor.clone_from(&self.cursor);
         }
         Ok(target)
+    }
+
+    /// Gives the target's bucket the most indexes, and stores the target's value.
+    async fn fill_indexes(&self, target: &Target) -> Result<()> {
+        let (address, bucket) = (self.http_address()?, &target.name.bucket);
+        for number in 0..INDEXES_MAX {
+            let (name, field) = (number.to_string(), format!("{number}[]"));
+            let create = async || self.http.create_index(address, bucket, &name, &field).await;
+            self.cluster.retry(now() + PATIENCE, POLL_INTERVAL, create).await?;
+        }
+        self.fill_object(target, 1).await
     }
 
     /// Turns on the feed of the target's bucket, and changes all its keys. Returns a cursor from before that.

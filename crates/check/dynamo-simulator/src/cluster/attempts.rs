@@ -41,6 +41,8 @@ pub(super) enum Sender {
     Teller(usize),
     Follower(usize),
     RangeReader(Box<ranges::Pending>),
+    /// A request for a page of a query, or the get of one of its candidates, by their numbers.
+    QueryReader(u64, Option<usize>),
     /// The native clients, which asked for the node's time at this instant.
     ClockReader(Instant),
 }
@@ -139,6 +141,7 @@ impl Cluster {
             Sender::Teller(client) => return self.teller_answered(client, attempt, answer),
             Sender::Follower(follower) => self.follower_answered(follower, attempt, &answer),
             Sender::RangeReader(pending) => self.page_answered(*pending, &answer),
+            Sender::QueryReader(page, get) => self.query_answered(page, get, &answer),
             Sender::ClockReader(asked) => self.time_answered(host, asked, &answer),
         }
         self.answers.insert(attempt, answer);

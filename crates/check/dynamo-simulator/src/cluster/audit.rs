@@ -51,6 +51,7 @@ impl Cluster {
             read.after_convergence = true;
         }
         self.compare_listings();
+        self.audit_indexes();
         self.inspect_disks();
         self.audit_followers();
         self.write_everywhere();

@@ -187,7 +187,7 @@ impl Cluster {
                 };
 
                 let bytes = value::encode(&Provenance { write: id, key, parents }, narrow(padding));
-                text(bytes)
+                text(if self.options.has_indexes() { value::to_json(id, &bytes) } else { bytes })
             }
             WriteKind::Delete | WriteKind::DeleteUnseen => Content::Tombstone,
         };
@@ -543,6 +543,7 @@ impl Cluster {
         }
         parents.push(id);
         self.clients[client].memory.entry(key).or_default().put = Some(Known { context, parents });
+        self.maybe_query(key);
         if kind != WriteKind::Value {
             self.maybe_list_around(&name, 300);
         }

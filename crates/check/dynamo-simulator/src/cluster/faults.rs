@@ -189,6 +189,7 @@ impl Cluster {
             FaultClass::DamagedMeta => {
                 self.damage_meta(host);
                 self.maybe_damage_sorted_index(host);
+                self.damage_term(host);
             }
             FaultClass::LostDisk => {
                 self.disk_to_lose(host).into_iter().for_each(|it| self.lose_disk(it))
@@ -426,7 +427,10 @@ impl Cluster {
         state.addresses.clear();
         state.monotonic_base = monotonic_base;
         let meta = state.disk.rows(Column::Meta).filter(|(key, _)| {
-            !matches!(key[..], [rows::INDEX | rows::SORTED_INDEX | rows::LOG_ENTRIES, ..])
+            !matches!(
+                key[..],
+                [rows::INDEX | rows::SORTED_INDEX | rows::TERM | rows::LOG_ENTRIES, ..]
+            )
         });
         let meta = meta.map(|(key, value)| (key.clone(), value.cloned())).collect();
         if state.disk_lost || state.has_lost_marker {

@@ -106,6 +106,7 @@ impl Cluster {
             linearizable: Default::default(),
             followers: Default::default(),
             range_random: Stream::new(seed, "ranges"),
+            queries: super::queries::Queries::new(seed),
             node_clocks: Default::default(),
             healed_at: dynamo_types::Instant::ZERO,
             meta_damaged_at: None,

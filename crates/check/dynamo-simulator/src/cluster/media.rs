@@ -292,8 +292,10 @@ impl Cluster {
             return;
         }
         let is_damaged = |partition: PartitionId| {
-            let meta =
-                state.disk.rows(Column::Meta).filter(|(row, _)| row[0] != rows::SORTED_INDEX);
+            let meta = state
+                .disk
+                .rows(Column::Meta)
+                .filter(|(row, _)| ![rows::SORTED_INDEX, rows::TERM].contains(&row[0]));
             meta.filter(|(_, value)| value.is_none()).any(|(row, _)| {
                 let of_report = || Some(rows::parse_report_key(row)?.0);
                 // A journal row may be about any partition.

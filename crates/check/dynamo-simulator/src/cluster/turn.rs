@@ -281,6 +281,7 @@ impl Cluster {
             self.schedule_in_process(delay, host, ProcessEvent::Committed);
         }
         self.check_index(host, &applied);
+        self.check_term_rows(host, &applied);
         for write in applied {
             match write {
                 StoreWrite::Put {

@@ -5,6 +5,7 @@ use dynamo_types::{Bucket, ObjectName};
 
 use super::{Mutation, Options, Request, Update};
 use crate::feed::FeedRequest;
+use crate::index::{Index, QueryRequest};
 use crate::range::RangeRequest;
 use crate::transaction::{Commit, Snapshot};
 
@@ -79,6 +80,7 @@ impl Request {
             | Self::ListFrom { options, .. }
             | Self::ListObjects { options, .. }
             | Self::ListRange(RangeRequest { options, .. })
+            | Self::Query(QueryRequest { options, .. })
             | Self::BucketSizes { options, .. }
             | Self::Changes(FeedRequest { options, .. })
             | Self::DeleteKeys { options, .. } => Some(options),
@@ -87,6 +89,9 @@ impl Request {
             | Self::GetBucket { .. }
             | Self::PutBucket { .. }
             | Self::RemoveBucket { .. }
+            | Self::PutIndex(_)
+            | Self::DropIndex { .. }
+            | Self::ListIndexes { .. }
             | Self::ListBuckets
             | Self::Cluster
             | Self::Ring
@@ -121,12 +126,17 @@ impl Request {
             | Self::ListFrom { bucket, .. }
             | Self::ListObjects { bucket, .. }
             | Self::ListRange(RangeRequest { bucket, .. })
+            | Self::Query(QueryRequest { bucket, .. })
             | Self::Changes(FeedRequest { bucket, .. })
             | Self::DeleteKeys { bucket, .. } => Subject::Keys(Some(bucket)),
             Self::BucketSizes { after, .. } => Subject::Keys(after.as_ref()),
             Self::GetBucket { bucket }
             | Self::PutBucket { bucket, .. }
+            | Self::PutIndex(Index { bucket, .. })
+            | Self::DropIndex { bucket, .. }
+            | Self::ListIndexes { bucket: Some(bucket) }
             | Self::RemoveBucket { bucket } => Subject::Settings(bucket),
+            Self::ListIndexes { bucket: None } => Subject::Cluster,
             Self::ListBuckets
             | Self::Cluster
             | Self::Ring

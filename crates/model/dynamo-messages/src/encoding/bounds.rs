@@ -47,3 +47,7 @@ pub(super) const REGISTER_BYTES_MAX: usize = 4096;
 pub(super) const LAYOUT_BYTES_MAX: usize = 8 << 20;
 /// The groups of partition configurations. A request for groups has one bit for each.
 pub(super) const REGISTER_GROUPS_MAX: usize = u64::BITS as usize;
+/// The fields of a secondary index. A node refuses more than three with an explanation, and keeps the link.
+pub(super) const INDEX_FIELDS_MAX: usize = 16;
+/// The indexes in one reply. A cluster has 256, but the sides of a network partition can each create as many.
+pub(super) const INDEXES_MAX: usize = 1 << 14;

@@ -43,6 +43,7 @@ use crate::feed::{
     FeedPage, FeedRefusal, FeedRequest, LOGS_MAX, LogPage, LogPosition, LogQuestion,
 };
 use crate::health::{HealthReport, SUSPECTS_MAX};
+use crate::index::{Candidates, Index, IndexRefusal, IndexScan, IndexScanReply, QueryRequest};
 use crate::linearizable::{Precondition, Vote, Voted};
 use crate::listing::*;
 use crate::patches::VersionName;
@@ -232,6 +233,8 @@ messages! {
         221 "backlogs" => Backlogs { asked_at: Instant, ages_ms: List<(NodeId, u32), MEMBERS_MAX> },
         222 "pause repairs" => PauseRepairs { milliseconds: u32 },
         223 "watch logs" => WatchLogs { buckets: List<Bucket, LOGS_MAX> },
+        224 "scan index" => ScanIndex(scan: IndexScan),
+        225 "index scanned" => IndexScanned(reply: IndexScanReply),
     } else |head| {
         Self::Batch(parts) => batch::encode(head, parts),
         Self::ForwardReply { operation, reply } => reply.encode(head.forwarded(*operation)),
@@ -405,6 +408,10 @@ messages! {
         },
         121 "commit" => Commit(commit: Commit),
         122 "snapshot" => Snapshot(snapshot: Snapshot),
+        123 "put index" => PutIndex(index: Index),
+        124 "drop index" => DropIndex { bucket: Bucket, name: Text<TEXT_BYTES_MAX> },
+        125 "list indexes" => ListIndexes { bucket: Option<Bucket> },
+        126 "query" => Query(request: QueryRequest),
     } else |head| {
         Self::Extended { request, extras } => encode_request(head, request, extras),
     }
@@ -493,6 +500,9 @@ messages! {
         181 "committed" => Committed(committed: Committed),
         182 "commit rejected" => CommitRejected { failed: List<u32, TRANSACTION_KEYS_MAX> },
         183 "snapshot" => Snapshot(objects: List<ObjectReply, TRANSACTION_KEYS_MAX>),
+        184 "indexes" => Indexes(indexes: List<Index, INDEXES_MAX>),
+        185 "candidates" => Candidates(page: Candidates),
+        186 "index refused" => IndexRefused { reason: IndexRefusal, detail: Text<TEXT_BYTES_MAX> },
         173 "range refused" => RangeRefused { reason: RangeRefusal, detail: Text<TEXT_BYTES_MAX> },
     } else |head| {
         Self::Extended { reply, extras } => encode_reply(head, reply, extras),

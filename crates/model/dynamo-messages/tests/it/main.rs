@@ -13,6 +13,7 @@ mod comparison_messages;
 mod extended_messages;
 mod feed_messages;
 mod golden;
+mod index_messages;
 mod junk;
 mod linearizable_messages;
 mod listing_messages;

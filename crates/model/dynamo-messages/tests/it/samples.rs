@@ -235,6 +235,7 @@ pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     messages.extend(extended_messages::peer());
     messages.extend(crate::feed_messages::peer());
     messages.extend(crate::transaction_messages::peer());
+    messages.extend(crate::index_messages::peer());
     messages
 }
 
@@ -279,6 +280,7 @@ pub(crate) fn requests() -> Vec<(&'static str, Request)> {
     requests.extend(extended_messages::requests());
     requests.extend(crate::feed_messages::requests());
     requests.extend(crate::transaction_messages::requests());
+    requests.extend(crate::index_messages::requests());
     requests
 }
 
@@ -372,6 +374,7 @@ pub(crate) fn replies() -> Vec<(&'static str, Reply)> {
     replies.extend(linearizable_messages::replies());
     replies.extend(extended_messages::replies());
     replies.extend(crate::transaction_messages::replies());
+    replies.extend(crate::index_messages::replies());
     replies
 }
 

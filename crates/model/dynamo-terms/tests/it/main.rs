@@ -1,6 +1,7 @@
 //! The terms of real values, and the laws of their encoding.
 #![cfg(test)]
 
+mod catalog;
 mod examples;
 mod laws;
 

@@ -9,13 +9,19 @@
 //! together. A group splits if a replica refuses only some of its partitions.
 //!
 //! A range within a [key group](super::key_group) follows the same rules with a single partition.
+//!
+//! So does a query of a secondary index, with the index's rows in place of keys. Its page has every row that any
+//! replica has sent, because the caller checks each one with a get.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
+use core::mem::take;
 
+use bytes::Bytes;
 use dynamo_messages::ScannedKey;
+use dynamo_messages::index::{IndexScanReply, RowRange};
 use dynamo_messages::listing::SCANNED_PARTITIONS_MAX;
 use dynamo_messages::range::{KeyRange, Order, RangeScanReply};
 use dynamo_types::limits::LIST_LIMIT_MAX;
@@ -37,16 +43,16 @@ const RECORD_OVERHEAD_BYTES: usize = 224;
 /// about half a second, which is enough for a new node. The build on a large node takes far longer than any timeout.
 const INDEX_REFUSALS_MAX: u8 = 8;
 
-/// A place in the listing. In both directions, a later place is greater.
+/// The bytes of a key or row, as a place in the listing. In both directions, a later place is greater.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Place {
-    Ascending(Key),
-    Descending(Reverse<Key>),
+    Ascending(Bytes),
+    Descending(Reverse<Bytes>),
     End,
 }
 
 impl Place {
-    fn of(order: Order, key: Key) -> Self {
+    fn of(order: Order, key: Bytes) -> Self {
         if order == Order::Descending {
             Self::Descending(Reverse(key))
         } else {
@@ -54,12 +60,31 @@ impl Place {
         }
     }
 
-    fn key(&self) -> Option<Key> {
+    fn bytes(&self) -> Option<Bytes> {
         match self {
             Self::Ascending(key) | Self::Descending(Reverse(key)) => Some(key.clone()),
             Self::End => None,
         }
     }
+}
+
+fn key_of(bytes: Bytes) -> Key {
+    Key::new(bytes).expect("the places of a range of keys come from keys")
+}
+
+/// What a page lists, with the part of it that the frontier has passed.
+#[derive(Debug)]
+enum Found {
+    Keys(Vec<ScannedKey>),
+    Rows(Vec<Bytes>),
+}
+
+/// The parts of an answer that do not depend on what is listed.
+struct Progress {
+    is_empty: bool,
+    stopped_at: Option<Bytes>,
+    refused: Vec<PartitionId>,
+    lacks_index: bool,
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +104,7 @@ struct NodeWork {
 #[derive(Debug)]
 pub struct RangeList {
     plan: ListPlan,
+    /// For the rows of an index, only the order counts.
     range: KeyRange,
     /// Shared with other range reads until a group splits. A question covers only whole groups.
     groups: Arc<PartitionGroups>,
@@ -98,7 +124,7 @@ pub struct RangeList {
     ahead: BTreeMap<Place, (Candidate, usize)>,
     ahead_bytes: usize,
     ahead_bytes_max: usize,
-    keys: Vec<ScannedKey>,
+    found: Found,
     done: bool,
     effects: VecDeque<ListEffect>,
 }
@@ -116,12 +142,37 @@ impl RangeList {
     /// [representatives](PartitionGroups::representatives) of the groups.
     #[must_use]
     pub fn of_groups(
-        mut plan: ListPlan,
+        plan: ListPlan,
         groups: Arc<PartitionGroups>,
         range: KeyRange,
         r: impl Fn(PartitionId) -> u8,
     ) -> Self {
-        let partitions = core::mem::take(&mut plan.partitions).into_iter();
+        Self::begin(plan, groups, range, Found::Keys(Vec::new()), r)
+    }
+
+    /// Like [`of_groups`](Self::of_groups), for the rows of a secondary index. The owner keeps their range, and
+    /// [narrows](Self::remaining_rows) it for each question.
+    #[must_use]
+    pub fn of_rows(
+        plan: ListPlan,
+        groups: Arc<PartitionGroups>,
+        order: Order,
+        r: impl Fn(PartitionId) -> u8,
+    ) -> Self {
+        if planted(PlantedBug::QueryAsksOneReplica) {
+            return Self::begin(plan, groups, KeyRange::new(order), Found::Rows(Vec::new()), |_| 1);
+        }
+        Self::begin(plan, groups, KeyRange::new(order), Found::Rows(Vec::new()), r)
+    }
+
+    fn begin(
+        mut plan: ListPlan,
+        groups: Arc<PartitionGroups>,
+        range: KeyRange,
+        found: Found,
+        r: impl Fn(PartitionId) -> u8,
+    ) -> Self {
+        let partitions = take(&mut plan.partitions).into_iter();
         let scan = |(id, replicas)| PartitionScan::new(id, replicas, r(id), Place::End);
         let mut list = Self {
             plan,
@@ -136,7 +187,7 @@ impl RangeList {
             ahead: BTreeMap::new(),
             ahead_bytes: 0,
             ahead_bytes_max: AHEAD_BYTES_MAX,
-            keys: Vec::new(),
+            found,
             done: false,
             effects: VecDeque::new(),
         };
@@ -151,12 +202,58 @@ impl RangeList {
     #[must_use]
     pub fn remaining(&self) -> KeyRange {
         let mut range = self.range.clone();
-        range.after = self.frontier_key().or(range.after);
+        range.after = self.frontier_bytes().map(key_of).or(range.after);
+        range
+    }
+
+    /// The rows of a range that lie beyond the frontier.
+    #[must_use]
+    pub fn remaining_rows(&self, mut range: RowRange) -> RowRange {
+        self.frontier_bytes().iter().for_each(|row| range.pass(row));
         range
     }
 
     /// Takes the answer to a question.
-    pub fn answered(&mut self, question: &Question, mut reply: RangeScanReply) {
+    pub fn answered(&mut self, question: &Question, reply: RangeScanReply) {
+        let RangeScanReply { keys, stopped_at, refused, lacks_index, .. } = reply;
+        let stopped_at = stopped_at.map(|key| key.as_bytes().clone());
+        let progress = Progress { is_empty: keys.is_empty(), stopped_at, refused, lacks_index };
+        self.take_answer(question, progress, |list, counts| {
+            for ScannedKey { key, record } in keys {
+                let partition = list.plan.count.partition_of(Position::of(&list.plan.bucket, &key));
+                if counts(list, partition) {
+                    list.merge(question.node, partition, &key, &record);
+                }
+            }
+        });
+    }
+
+    /// Takes the answer to a question about the rows of an index.
+    pub fn rows_answered(&mut self, question: &Question, reply: IndexScanReply) {
+        let IndexScanReply { rows, stopped_at, refused, lacks_index, .. } = reply;
+        // Slices would keep the whole reply in memory.
+        let stopped_at = stopped_at.as_deref().map(Bytes::copy_from_slice);
+        let progress = Progress { is_empty: rows.is_empty(), stopped_at, refused, lacks_index };
+        self.take_answer(question, progress, |list, _| {
+            for row in rows {
+                let place = Place::of(list.range.order, Bytes::copy_from_slice(&row));
+                if Some(&place) > list.frontier.as_ref() && !list.ahead.contains_key(&place) {
+                    // A row has no record, so it is never doubtful, and its partition does not matter.
+                    let bytes = size_of::<(Place, Candidate)>() + row.len();
+                    list.ahead.insert(place, (Candidate::new(PartitionId(0)), bytes));
+                    list.ahead_bytes += bytes;
+                }
+            }
+        });
+    }
+
+    /// `merge` adds the answer's contents. Its second argument tells whether the answer counts for a partition.
+    fn take_answer(
+        &mut self,
+        question: &Question,
+        mut reply: Progress,
+        merge: impl FnOnce(&mut Self, &dyn Fn(&Self, PartitionId) -> bool),
+    ) {
         let Some(work) = self.nodes.get_mut(&question.node) else { return };
         work.open_questions = work.open_questions.saturating_sub(1);
         if work.is_outdated {
@@ -169,7 +266,7 @@ impl RangeList {
             self.scans.iter_mut().for_each(|scan| scan.lost(question.node));
             return self.advance();
         }
-        if !reply.keys.is_empty() {
+        if !reply.is_empty {
             work.last_limit = question.limit;
         }
         if planted(PlantedBug::RangeRefusalIsEmpty) {
@@ -190,14 +287,9 @@ impl RangeList {
                 progress.clone_from(&reached);
             }
         }
-        for ScannedKey { key, record } in reply.keys {
-            let partition = self.plan.count.partition_of(Position::of(&self.plan.bucket, &key));
-            if asked.binary_search(&self.groups.index_of(partition)).is_ok()
-                && !is_refused(partition)
-            {
-                self.merge(question.node, partition, key, &record);
-            }
-        }
+        merge(self, &|list, partition| {
+            asked.binary_search(&list.groups.index_of(partition)).is_ok() && !is_refused(partition)
+        });
         // Usually only the last answer of a round changes anything, so the others visit few groups.
         if !may_idle || self.ahead_bytes > self.ahead_bytes_max || self.can_move_frontier() {
             self.advance();
@@ -254,8 +346,8 @@ impl RangeList {
         self.effects.pop_front()
     }
 
-    fn frontier_key(&self) -> Option<Key> {
-        self.frontier.as_ref()?.key()
+    fn frontier_bytes(&self) -> Option<Bytes> {
+        self.frontier.as_ref()?.bytes()
     }
 
     /// The group of exactly the selected members of a group, which splits if necessary. `None` if no
@@ -277,9 +369,9 @@ impl RangeList {
         }
     }
 
-    fn merge(&mut self, from: NodeId, partition: PartitionId, key: Key, record: &Record) {
+    fn merge(&mut self, from: NodeId, partition: PartitionId, key: &Key, record: &Record) {
         let key_bytes = key.as_bytes().len();
-        let place = Place::of(self.range.order, key);
+        let place = Place::of(self.range.order, key.as_bytes().clone());
         let is_too_new = self.scans[self.groups.index_of(partition)].has_passed_before(&place)
             && !self.ahead.contains_key(&place);
         if Some(&place) > self.frontier.as_ref() && !is_too_new {
@@ -311,9 +403,12 @@ impl RangeList {
         if self.frontier == Some(Place::End) && self.ahead.is_empty() {
             self.finish(None);
         } else if self.missing() == 0 {
-            let mut next = self.keys.last().map(|last| last.key.clone());
+            let mut next = match &self.found {
+                Found::Keys(keys) => keys.last().map(|last| last.key.as_bytes().clone()),
+                Found::Rows(rows) => rows.last().cloned(),
+            };
             if planted(PlantedBug::RangeResumesAtFrontier) {
-                next = self.frontier_key();
+                next = self.frontier_bytes();
             }
             self.finish(next);
         } else if self.scans.iter().any(PartitionScan::is_unreachable) {
@@ -325,7 +420,11 @@ impl RangeList {
     }
 
     fn missing(&self) -> usize {
-        self.plan.limit as usize - self.keys.len()
+        let found = match &self.found {
+            Found::Keys(keys) => keys.len(),
+            Found::Rows(rows) => rows.len(),
+        };
+        self.plan.limit as usize - found
     }
 
     /// Lists the keys up to `reached`, or up to the first doubtful key.
@@ -341,8 +440,12 @@ impl RangeList {
             }
             let (place, (Candidate { record, .. }, bytes)) = first.remove_entry();
             self.ahead_bytes -= bytes;
-            if self.plan.has_value(&record) {
-                self.keys.extend(place.key().map(|key| ScannedKey { key, record }));
+            match &mut self.found {
+                Found::Keys(keys) if self.plan.has_value(&record) => {
+                    keys.extend(place.bytes().map(|key| ScannedKey { key: key_of(key), record }));
+                }
+                Found::Keys(_) => {}
+                Found::Rows(rows) => rows.extend(place.bytes()),
             }
             self.frontier = Some(place);
         }
@@ -415,7 +518,7 @@ impl RangeList {
         is_cause: fn(&PartitionScan<Place>) -> bool,
         counts: fn(&Option<Place>) -> bool,
     ) {
-        if let Some(next) = self.frontier_key() {
+        if let Some(next) = self.frontier_bytes() {
             return self.finish(Some(next));
         }
         let cause = self.scans.iter().find(|scan| is_cause(scan));
@@ -425,10 +528,12 @@ impl RangeList {
         self.effects.push_back(ListEffect::Failed { reached, needed });
     }
 
-    fn finish(&mut self, next: Option<Key>) {
+    fn finish(&mut self, next: Option<Bytes>) {
         self.done = true;
-        let keys = core::mem::take(&mut self.keys);
-        self.effects.push_back(ListEffect::Page { keys, next });
+        self.effects.push_back(match &mut self.found {
+            Found::Keys(keys) => ListEffect::Page { keys: take(keys), next: next.map(key_of) },
+            Found::Rows(rows) => ListEffect::Rows { rows: take(rows), next },
+        });
     }
 }
 

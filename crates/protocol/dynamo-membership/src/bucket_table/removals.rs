@@ -86,6 +86,7 @@ impl BucketTable {
         let buckets: Vec<Bucket> = forgotten.map(|(bucket, _)| bucket.clone()).collect();
         for bucket in &buckets {
             self.replace(bucket, None);
+            self.forget_indexes(bucket);
         }
         buckets
     }

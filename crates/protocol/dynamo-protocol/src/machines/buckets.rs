@@ -4,6 +4,7 @@
 //! A change is sent to all members at once. Each round of gossip also compares digests, and the two
 //! nodes exchange what differs.
 
+mod indexes;
 mod known;
 mod quorums;
 mod removals;
@@ -102,7 +103,8 @@ impl BucketsState {
 
     /// Sends the settings of all linearizable buckets.
     pub(crate) fn send_linearizable(&self, base: &mut Base, route: (NodeId, Lane)) {
-        send_rows(base, route, self.table.rows().filter(|(bucket, _)| bucket.is_linearizable()));
+        let rows = self.table.rows().filter(|(bucket, _)| bucket.is_linearizable());
+        send_entries(base, route, rows.map(entry_of));
     }
 
     /// Whether a value that an earlier attempt has made has the lifetime that its bucket gives now. A retry
@@ -181,6 +183,7 @@ impl Buckets<'_> {
         for bucket in Vec::from_iter(self.base.replica.logs.buckets().cloned()) {
             self.tell_replica(&bucket);
         }
+        self.recover_indexes(recovered);
         self.recover_forgotten(recovered);
         self.state.known = Known::recover(recovered);
     }
@@ -216,15 +219,31 @@ impl Buckets<'_> {
         set.map_err(|error| invalid(Invalid::Settings, error.to_string()))
     }
 
-    /// Stores a row that this node has just set or removed, and asks these members to store it too.
+    /// Stores the parts of a bucket that this node has just changed, and asks these members to store them too.
     /// Each store is confirmed under the returned operation.
-    pub(crate) fn spread(&mut self, bucket: &Bucket, members: Vec<NodeId>) -> OperationId {
-        self.tell_replica(bucket);
+    pub(crate) fn spread(
+        &mut self,
+        bucket: &Bucket,
+        (has_row, has_indexes): (bool, bool),
+        members: Vec<NodeId>,
+    ) -> OperationId {
         let (id, changed) = (self.base.new_operation(), self.state.table.row(bucket));
-        self.base.replica.store_meta(Vec::from([row(bucket, &changed)]), MetaTag::BucketSet(id));
+        let (mut writes, mut entries) = (Vec::new(), Vec::new());
+        if has_indexes {
+            self.tell_indexes(bucket);
+            writes.push(self.state.indexes_row(bucket));
+            // An empty entry asks the members for the indexes that this node has missed.
+            let none = || (bucket.clone(), BucketTable::encode_indexes(&<_>::default()));
+            entries.push(self.state.indexes_entry(bucket).unwrap_or_else(none));
+        }
+        if has_row {
+            self.tell_replica(bucket);
+            writes.push(row(bucket, &changed));
+            entries.push(entry_of((bucket, &changed)));
+        }
+        self.base.replica.store_meta(writes, MetaTag::BucketSet(id));
         for node in members {
-            let entries = Vec::from([(bucket.clone(), changed.encode())]);
-            let message = PeerMessage::Buckets { acknowledge: Some(id), entries };
+            let message = PeerMessage::Buckets { acknowledge: Some(id), entries: entries.clone() };
             self.base.send(node, Lane::Background, message);
         }
         id
@@ -247,6 +266,18 @@ impl Buckets<'_> {
         let mut writes = Vec::new();
         let mut changed = Vec::new();
         for (bucket, bytes) in entries {
+            if let Some(indexes) = BucketTable::decode_indexes(&bytes)
+                && let Some(merged) = self.merge_indexes(&bucket, &indexes)
+            {
+                let current = self.state.indexes_entry(&bucket);
+                if merged || acknowledge.is_some() && current.is_some() {
+                    writes.push(self.state.indexes_row(&bucket));
+                }
+                // The sender learns what it has missed before it gets the confirmation.
+                let news = current.filter(|(_, known)| acknowledge.is_some() && *known != bytes);
+                send_entries(self.base, (from, Lane::Background), news.into_iter());
+                continue;
+            }
             let Ok(entry) = BucketRow::decode(&bytes) else {
                 // A newer release may have written this entry. This node keeps nothing of it, so it
                 // must not confirm the message (history 43).
@@ -292,7 +323,9 @@ impl Buckets<'_> {
     pub(crate) fn store_refused_buckets(&mut self) {
         if core::mem::take(&mut self.state.is_unstored) {
             let rows = self.state.table.rows().map(|(bucket, entry)| row(bucket, entry));
-            let writes = rows.chain(self.forgotten_row()).collect();
+            let indexes =
+                self.state.table.indexes_in(u64::MAX).map(|it| self.state.indexes_row(it.0));
+            let writes = rows.chain(indexes).chain(self.forgotten_row()).collect();
             self.base.replica.store_meta(writes, MetaTag::Buckets);
         }
     }
@@ -309,7 +342,10 @@ impl Buckets<'_> {
     /// Sends the settings of some groups of buckets, given as one bit for each group.
     pub(crate) fn send_buckets_in(&mut self, node: NodeId, groups: u64) {
         self.tell_forgotten(node);
-        send_rows(self.base, (node, Lane::Background), self.state.table.rows_in(groups));
+        let table = &self.state.table;
+        let indexes = table.indexes_in(groups).filter_map(|it| self.state.indexes_entry(it.0));
+        let entries = table.rows_in(groups).map(entry_of).chain(indexes);
+        send_entries(self.base, (node, Lane::Background), entries);
     }
 
     pub(crate) fn send_fingerprint(&mut self, to: NodeId) {
@@ -357,13 +393,16 @@ impl Buckets<'_> {
     }
 }
 
-fn send_rows<'a>(
+fn entry_of((bucket, row): (&Bucket, &BucketRow)) -> (Bucket, Bytes) {
+    (bucket.clone(), row.encode())
+}
+
+fn send_entries(
     base: &mut Base,
     (to, lane): (NodeId, Lane),
-    rows: impl Iterator<Item = (&'a Bucket, &'a BucketRow)>,
+    all: impl Iterator<Item = (Bucket, Bytes)>,
 ) {
-    let all: Vec<(Bucket, Bytes)> = rows.map(|(name, row)| (name.clone(), row.encode())).collect();
-    for entries in all.chunks(ENTRIES_PER_MESSAGE) {
+    for entries in Vec::from_iter(all).chunks(ENTRIES_PER_MESSAGE) {
         base.send(to, lane, PeerMessage::Buckets { acknowledge: None, entries: entries.to_vec() });
     }
 }

@@ -81,6 +81,10 @@ impl Checks<'_> {
             | Request::PutBucket { .. }
             | Request::RemoveBucket { .. }
             | Request::ListBuckets
+            | Request::PutIndex(_)
+            | Request::DropIndex { .. }
+            | Request::ListIndexes { .. }
+            | Request::Query(_)
             | Request::Cluster
             | Request::Ring
             | Request::Transfers

@@ -6,6 +6,7 @@
 
 mod census;
 mod checked_partitions;
+mod queries;
 mod ranges;
 mod reads;
 mod records;

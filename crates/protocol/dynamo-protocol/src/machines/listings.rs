@@ -3,6 +3,7 @@
 //! | request | module |
 //! |---|---|
 //! | listing, in ring order or key order | `lists` |
+//! | query of a secondary index | `queries`, which lists the index's rows |
 //! | sizes of all buckets | `censuses` |
 //! | deletion of a bucket's keys | `deletions`, which lists a page and hands its deletes to `Node` |
 //! | explanation of what each replica has of a key | `explains`, and `counts` for the lengths of typed versions |
@@ -12,6 +13,7 @@ mod counts;
 mod deletions;
 mod explains;
 mod lists;
+mod queries;
 mod range_layout;
 mod values;
 

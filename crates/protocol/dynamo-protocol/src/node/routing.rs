@@ -136,6 +136,7 @@ impl Node {
                 self.listings().list_requested(purpose, bucket, after, prefix, limit, options)?;
             }
             Request::ListRange(request) => self.listings().range_requested(client, request)?,
+            Request::Query(request) => return self.listings().query_requested(client, request),
             Request::BucketSizes { after, options } => {
                 self.listings().bucket_sizes_requested(client, after, options)?;
             }
@@ -151,6 +152,13 @@ impl Node {
             }
             Request::RemoveBucket { bucket } => {
                 self.requests().remove_bucket_requested(client, bucket, n)
+            }
+            Request::PutIndex(index) => self.requests().put_index_requested(client, index)?,
+            Request::DropIndex { bucket, name } => {
+                self.requests().index_change_requested(client, bucket, name, None)?;
+            }
+            Request::ListIndexes { bucket } => {
+                return Ok(Some(self.buckets.indexes_reply(bucket.as_ref())));
             }
             Request::Extended { .. } => unreachable!("`into_parts` removes every wrapper"),
             Request::GetBucket { bucket } => {
@@ -201,6 +209,7 @@ impl Node {
         extras: RequestExtras,
     ) -> Result<(), Failure> {
         let request = self.checks().check_key_request(request, extras)?;
+        self.buckets.check_indexable(&request.name.bucket, request.values())?;
         let deadline = self.base.deadline(&request.options)?;
         self.dispatch(origin, request, deadline);
         Ok(())
@@ -410,6 +419,8 @@ impl Node {
                 self.holder().range_scan_received(from, scan)
             }
             PeerMessage::RangeScanned(reply) => self.listings().range_scan_answered(from, reply),
+            PeerMessage::ScanIndex(scan) => self.holder().index_scan_received(from, scan),
+            PeerMessage::IndexScanned(reply) => self.listings().index_scan_answered(from, reply),
             PeerMessage::ScanBucket(scan) => {
                 self.holder().bucket_scan_received(from, scan, ScanForm::Keys)
             }
@@ -709,6 +720,7 @@ impl Node {
                 self.listings().bucket_scan_answered(here, reply, &sizes);
             }
             Some(OwnReply::Range(reply)) => self.listings().range_scan_answered(here, reply),
+            Some(OwnReply::Query(reply)) => self.listings().index_scan_answered(here, reply),
             Some(OwnReply::Census(reply)) => self.listings().census_answered(here, reply),
             None => {}
         }
@@ -790,6 +802,7 @@ impl Node {
                             self.linearizable().voted(here, &answer);
                         }
                     }
+                    ReplyTo::Build { step, bytes } => self.upkeep().reindexed(step, bytes, outcome),
                     ReplyTo::Nobody => {}
                 },
                 ReplicaEffect::MetaStored { tag, stored } => self.meta_stored(tag, stored),

@@ -11,7 +11,7 @@ use dynamo_messages::samples::Samples;
 use dynamo_messages::{ClusterView, MemberView, RingView, TransfersView};
 use dynamo_register::Register;
 use dynamo_repair::anti_entropy::AntiEntropyCounters;
-use dynamo_replica::{HintCount, LoadOwner};
+use dynamo_replica::{HintCount, IndexId, LoadOwner};
 use dynamo_ring::ReplicaSet;
 use dynamo_types::{Bucket, Format, NodeId, ObjectName, PartitionId, Replication, WallTime};
 use dynamo_versioning::DotSet;
@@ -300,6 +300,18 @@ impl Node {
     #[must_use]
     pub fn has_sorted_index(&self) -> bool {
         self.base.replica.has_index(dynamo_replica::IndexOrder::Key)
+    }
+
+    /// The secondary indexes that this node is still building. Each has its bucket, its name, and the percentage
+    /// of the ring that its build has passed.
+    pub fn index_builds(&self) -> impl Iterator<Item = (&Bucket, &str, u8)> {
+        let table = self.buckets.table().indexes_in(u64::MAX);
+        table.flat_map(move |(bucket, indexes)| {
+            indexes.iter().filter_map(move |(name, fields)| {
+                let before = self.base.replica.index_build(&IndexId::of(bucket, fields))?;
+                Some((bucket, name, (before.0 / (u128::MAX / 100 + 1)) as u8))
+            })
+        })
     }
 
     /// Whether a scan must return its rows in descending order, starting at the end of its range. This is

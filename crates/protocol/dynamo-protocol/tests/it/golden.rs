@@ -67,6 +67,10 @@ fn name() -> ObjectName {
     ObjectName { bucket: Bucket::new("carts").unwrap(), key: Key::new("customer/42").unwrap() }
 }
 
+fn fields() -> dynamo_terms::Definition {
+    dynamo_terms::Definition::new(["address.city", "tags[]"]).unwrap()
+}
+
 fn dot(actor: u64, counter: u64) -> Dot {
     Dot::new(ActorId(actor), counter)
 }
@@ -165,6 +169,11 @@ fn rows() -> Samples {
         ("index_head", head.encode()),
         ("head_stamp_key", rows::head_stamp_key(PARTITION)),
         ("head_fill_key", rows::head_fill_key()),
+        ("definitions_key", rows::definitions_key(&name().bucket)),
+        (
+            "term_key",
+            dynamo_replica::IndexId::of(&name().bucket, &fields()).row_key(&[b"term", b"key"]),
+        ),
         ("journal_key", rows::journal_key(0x0102)),
         ("journal", journal().encode(WallTime(0x0506))),
         ("checkpoint_names_key", rows::names_key()),
@@ -323,6 +332,8 @@ fn memberships() -> Samples {
     let mut revoked = dynamo_membership::RevocationList::default();
     let (key, holder) = ([7; 32], "shop.client.dynamo".into());
     revoked.merge([dynamo_messages::Revocation { key, revoked_at: WallTime(99), holder }]);
+    let mut indexed = table.clone();
+    indexed.create_index(&name().bucket, ("by-city", &fields()), WallTime(0x0506)).unwrap();
     let groups = table.groups().iter().flat_map(|group| group.to_be_bytes());
     vec![
         ("genesis_fingerprint", Bytes::copy_from_slice(&genesis.fingerprint())),
@@ -333,6 +344,8 @@ fn memberships() -> Samples {
         ("gossip_entries", entries),
         ("bucket", bucket.encode()),
         ("bucket_removal", table.clone().remove(&name().bucket).unwrap().encode()),
+        ("bucket_indexes", BucketTable::encode_indexes(indexed.indexes(&name().bucket).unwrap())),
+        ("buckets_fingerprint_with_indexes", number(indexed.fingerprint())),
         ("revocations", revoked.encode()),
         ("revocations_fingerprint", number(revoked.fingerprint())),
         ("bucket_groups", groups.collect()),

@@ -4,6 +4,7 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::any::Any;
 
 use dynamo_datatypes::{Budget, Command, DecodeError, Interpreter, Outcome};
 use dynamo_messages::OperationId;
@@ -47,8 +48,12 @@ impl Replica {
     pub fn finish_task(&mut self, mut task: Box<Task>) -> Option<(OperationId, TaskResult)> {
         self.chains.take_back((task.key.0, &task.key.1), &mut task.loan);
         match self.schedule.finish(task) {
-            (Waiter::Slot(key), _) => {
-                self.wake_slot(&key);
+            (Waiter::Slot(key), task) => {
+                let parsed = task.and_then(|task| match task.kind {
+                    TaskKind::Other(parsed) => (parsed as Box<dyn Any>).downcast().ok(),
+                    TaskKind::Read { .. } | TaskKind::Update(_) => None,
+                });
+                self.wake_slot_with(&key, parsed);
                 None
             }
             (Waiter::Operation(id), task) => match task.map(|it| it.kind) {

@@ -12,9 +12,14 @@
 //! | the *purge* deletes the rows of partitions that left this node | some seconds after the last copy is deleted |
 //! | the [`check`] looks up some records, and fills in heads | with each page of the scrub |
 //!
+//! The [`secondary`] indexes share these steps, the purge and the check. Their builds read the index in ring order,
+//! so they start over whenever it does. [`terms`] writes their rows.
+//!
 //! `machines::upkeep` reads the pages of the build and the purge, one at a time.
 
 mod check;
+mod secondary;
+mod terms;
 
 use alloc::vec::Vec;
 
@@ -28,6 +33,9 @@ use super::{Job, MetaTag, Place, Replica};
 use crate::counters::Counters;
 use crate::disk::{Column, Recovered, ScannedRow, StoreWrite, put_meta};
 use crate::rows::{self, HEAD_VALUE_BYTES_MIN, HEADS_FROM, Head, IndexBuild, IndexOrder};
+use secondary::{Secondaries, SecondaryStep};
+
+pub(super) use terms::{Parsed, TermChange};
 
 #[derive(Debug, Default)]
 pub(super) struct Index {
@@ -36,8 +44,9 @@ pub(super) struct Index {
     /// The progress of each [`IndexOrder`]; `None` until the start of its build is stored. Stores are
     /// applied in order, so the build then sees every record that was written without its row.
     builds: [Option<IndexBuild>; 2],
+    secondaries: Secondaries,
     /// The key at which the purge goes on, if one is under way.
-    purge: Option<PurgeCursor>,
+    purge: Option<Bytes>,
     /// Whether a copy was deleted since the purge began.
     purge_again: bool,
     /// The step that is being read or stored. Starting over drops it.
@@ -47,15 +56,17 @@ pub(super) struct Index {
     check: check::Check,
 }
 
-/// The purge reads one index after the other.
-type PurgeCursor = (IndexOrder, Bytes);
+/// The first bytes of the rows that the purge reads, in this order.
+const PURGED: [u8; 3] = [rows::INDEX, rows::SORTED_INDEX, rows::TERM];
+const PURGE_START: Bytes = Bytes::from_static(&[rows::INDEX]);
 
 /// What holds once the step is stored.
 #[derive(Debug)]
 enum Step {
     /// Indexes whose builds have the same progress share their steps, so the records are read only once.
     Build(Vec<IndexOrder>, IndexBuild),
-    Purge(Option<PurgeCursor>),
+    Secondary(SecondaryStep),
+    Purge(Option<Bytes>),
 }
 
 /// Rows that the next step needs.
@@ -63,7 +74,7 @@ enum Step {
 pub struct IndexPage {
     /// The step's number, which the caller repeats with the scanned rows.
     pub step: u64,
-    /// The objects for a build, or the `meta` column for a purge.
+    /// The objects for a build of the names, or else the `meta` column.
     pub column: Column,
     /// The first key, and the first key after the range; `None` for the end of the column.
     pub range: (Bytes, Option<Bytes>),
@@ -77,10 +88,14 @@ impl Index {
             IndexBuild::decode(row(order.build_key())?.1.as_ref()?)
                 .filter(|_| !recovered.incomplete)
         };
+        let builds = [IndexOrder::Ring, IndexOrder::Key].map(build);
+        let mut secondaries = Secondaries::recover(recovered);
+        secondaries.distrust(|_| builds[IndexOrder::Ring as usize].is_none());
         Self {
             kept: IndexOrder::kept_in(format),
-            builds: [IndexOrder::Ring, IndexOrder::Key].map(build),
-            purge: row(rows::index_purge_key()).map(|_| start_of(IndexOrder::Ring)),
+            builds,
+            secondaries,
+            purge: row(rows::index_purge_key()).map(|_| PURGE_START),
             ..Self::default()
         }
     }
@@ -111,7 +126,8 @@ impl Index {
     /// Until the start of a build is stored, every checkpoint says that the index is unfinished. A
     /// checkpoint may be what records a loss of rows, and the next start hears of that loss no more.
     pub(super) fn record_distrust(&self, stores: &mut Stores) {
-        if self.is_building() && stores.batch_is_checkpoint() {
+        if (self.is_building() || !self.secondaries.is_empty()) && stores.batch_is_checkpoint() {
+            self.secondaries.unfinished_markers().for_each(|marker| stores.add_write(marker));
             for order in self.built_to(None) {
                 stores.add_write(build_row(order, &IndexBuild::Before(Bytes::new())));
             }
@@ -127,7 +143,7 @@ impl Index {
     pub(super) fn schedule_purge(&mut self) {
         if !self.kept.is_empty() {
             self.purge_again = self.purge.is_some();
-            self.purge.get_or_insert_with(|| start_of(IndexOrder::Ring));
+            self.purge.get_or_insert(PURGE_START);
         }
     }
 }
@@ -143,9 +159,9 @@ impl Replica {
         self.index.is_complete(order)
     }
 
-    /// Whether any index of the format in use is incomplete.
+    /// Whether any index of the format in use is incomplete, or a secondary index is being built or dropped.
     pub fn is_building_index(&self) -> bool {
-        self.index.is_building()
+        self.index.is_building() || self.index.secondaries.has_work()
     }
 
     /// The node uses this format from now on.
@@ -211,6 +227,8 @@ impl Replica {
         if self.has_index(order) {
             counters.index_rebuilds += 1;
             self.index.builds[order as usize] = None;
+            let is_source = order == IndexOrder::Ring;
+            counters.secondary_index_rebuilds += self.index.secondaries.distrust(|_| is_source);
             self.begin_build(damaged);
         }
     }
@@ -219,7 +237,8 @@ impl Replica {
         let start = IndexBuild::Before(Bytes::new());
         let orders = self.index.built_to(None);
         let starts = orders.iter().map(|order| build_row(*order, &start));
-        let writes = damaged.map(delete).into_iter().chain(starts).collect();
+        let markers = self.index.secondaries.unfinished_markers();
+        let writes = damaged.map(delete).into_iter().chain(starts).chain(markers).collect();
         self.index.step_number += 1;
         self.store_step(Step::Build(orders, start), writes);
     }
@@ -230,12 +249,15 @@ impl Replica {
         !kept.is_empty()
             && !self.stores.is_stopped()
             && step.is_none()
-            && (self.index.is_building() || purge.is_some())
+            && (self.is_building_index() || purge.is_some())
     }
 
     /// Begins the next step, if [`has_index_work`](Self::has_index_work). Returns the rows to read
     /// for it, if it needs any.
     pub fn begin_index_step(&mut self) -> Option<IndexPage> {
+        if self.begin_marker_step() {
+            return None;
+        }
         let progress = self.index.first_incomplete().map(|order| self.index.build(order));
         let (unchanged, column, range) = match progress {
             Some(None) => {
@@ -247,17 +269,23 @@ impl Replica {
                 (step, Column::Objects, (from.clone(), None))
             }
             Some(Some(IndexBuild::Complete)) | None => {
-                let (order, from) = self.index.purge.clone()?;
-                (
-                    Step::Purge(self.index.purge.clone()),
-                    Column::Meta,
-                    (from, Some(order.rows().end)),
-                )
+                if let page @ Some(_) = self.begin_secondary_page() {
+                    return page;
+                }
+                let from = self.index.purge.clone()?;
+                let end = Bytes::copy_from_slice(&[from[0] + 1]);
+                (Step::Purge(Some(from.clone())), Column::Meta, (from, Some(end)))
             }
         };
         self.index.step_number += 1;
         self.index.step = Some(unchanged);
         Some(IndexPage { step: self.index.step_number, column, range })
+    }
+
+    /// Whether the step may pass over rows that cannot be read. The build of a secondary index may not, because the
+    /// records of those names may be intact.
+    pub fn may_skip_unreadable_rows(&self) -> bool {
+        !matches!(self.index.step, Some(Step::Secondary(_)))
     }
 
     /// Stores what follows from the rows of a step.
@@ -283,17 +311,25 @@ impl Replica {
                 counters.rows_indexed += page.len() as u64;
                 self.store_step(Step::Build(orders, build), writes);
             }
-            Some(Step::Purge(Some((order, _)))) => self.purge_page(order, page, next),
+            Some(Step::Secondary(step)) => self.secondary_page_read(step, page, next, counters),
+            Some(Step::Purge(Some(from))) => self.purge_page(from[0], page, next),
             Some(Step::Purge(None)) | None => {}
         }
     }
 
-    fn purge_page(&mut self, order: IndexOrder, page: &[ScannedRow], next: Option<Bytes>) {
-        let next_index = self.index.kept.get(order as usize + 1).copied().map(start_of);
-        let mut next = next.map(|key| (order, key)).or(next_index);
+    fn purge_page(&mut self, kind: u8, page: &[ScannedRow], next: Option<Bytes>) {
+        let kinds =
+            &PURGED[..self.index.kept.len() + usize::from(!self.index.secondaries.is_empty())];
+        let next_kind = kinds.iter().skip_while(|other| **other != kind).nth(1);
+        let mut next = next.or(next_kind.map(|kind| Bytes::copy_from_slice(&[*kind])));
+        let position_in = |key: &Bytes| match kind {
+            rows::INDEX => Some(IndexOrder::Ring.parse(key)?.0),
+            rows::SORTED_INDEX => Some(IndexOrder::Key.parse(key)?.0),
+            _ => self.index.secondaries.position_in(key),
+        };
         // Such a partition has no records. If the node takes it again, later batches add its rows.
         let has_left = |row: &&ScannedRow| {
-            order.parse(&row.key).is_some_and(|(position, _)| {
+            position_in(&row.key).is_some_and(|position| {
                 let id = self.copies.partition_of(position);
                 !self.copies.own_partitions().contains(&id) && !self.copies.orphaned().contains(&id)
             })
@@ -301,7 +337,7 @@ impl Replica {
         let mut writes: Vec<_> =
             page.iter().filter(has_left).map(|row| delete(row.key.clone())).collect();
         if next.is_none() && core::mem::take(&mut self.index.purge_again) {
-            next = Some(start_of(IndexOrder::Ring));
+            next = Some(PURGE_START);
         }
         // A copy that is still orphaned may be in the middle of its deletion, which needs the mark.
         if next.is_none() && self.copies.orphaned().is_empty() {
@@ -331,6 +367,7 @@ impl Replica {
                     self.uncache_all();
                 }
             }
+            Some(Step::Secondary(step)) if is_stored => self.secondary_step_stored(step),
             Some(Step::Purge(next)) if is_stored => {
                 self.index.purge = next;
                 if self.index.purge.is_none() && self.index.purge_again {
@@ -339,13 +376,9 @@ impl Replica {
             }
             // The step may have been the one that starts the purge over.
             Some(Step::Purge(_)) => self.index.purge_again = true,
-            Some(Step::Build(..)) | None => {}
+            Some(Step::Build(..) | Step::Secondary(_)) | None => {}
         }
     }
-}
-
-fn start_of(order: IndexOrder) -> PurgeCursor {
-    (order, order.rows().start)
 }
 
 fn build_row(order: IndexOrder, build: &IndexBuild) -> StoreWrite {

@@ -76,6 +76,8 @@ pub enum Job {
     DropCorrupt,
     /// Delete a corrupt hint for the named node.
     DropCorruptHint(NodeId),
+    /// Write the record's rows in the secondary indexes that are being built.
+    Reindex(ReplyTo),
 }
 
 /// A put that this node coordinates and has to mint.
@@ -214,6 +216,13 @@ pub enum ReplyTo {
     },
     /// A home that waits for this replica's vote.
     Vote(Box<PendingVote>),
+    /// The build of a secondary index.
+    Build {
+        /// The number of the build's step.
+        step: u64,
+        /// What the record counts as among the step's loads.
+        bytes: u32,
+    },
     /// Nowhere: the write is a repair.
     Nobody,
 }
@@ -300,6 +309,7 @@ impl Job {
             | Self::DropVersions { .. }
             | Self::Replaced { .. }
             | Self::DropCorrupt
+            | Self::Reindex(_)
             | Self::DropCorruptHint(_) => 0,
         };
         values + JOB_BYTES
@@ -340,15 +350,16 @@ impl Job {
             | Self::Replaced { .. }
             | Self::ReplacedRequests { .. }
             | Self::DropCorrupt
+            | Self::Reindex(_)
             | Self::DropCorruptHint(_) => false,
         }
     }
 
-    /// Whether the job is a part of collection or of an exchange, which bound their loads themselves.
+    /// Whether the job is a part of collection, a build or an exchange, which bound their loads themselves.
     pub(super) fn is_background(&self) -> bool {
         match self {
             Self::Write(write) => write.state_of.is_some(),
-            Self::Collect | Self::DropVersions { .. } => true,
+            Self::Collect | Self::DropVersions { .. } | Self::Reindex(_) => true,
             Self::Put(_)
             | Self::CheckCollected { .. }
             | Self::HintTaken { .. }
@@ -376,6 +387,7 @@ impl Job {
             // A stopped node answers this too: the write never reached its disk.
             Self::Write(IncomingWrite { reply_to, .. })
             | Self::DropVersions { reply_to, .. }
+            | Self::Reindex(reply_to)
             | Self::Replaced { reply_to, .. }
             | Self::ReplacedRequests { reply_to, .. } => ReplicaEffect::Answer {
                 reply_to: reply_to.clone(),

@@ -47,11 +47,17 @@ pub struct Trial {
     pub is_full: bool,
     /// Whether the shell has a worker. If not, the result counts whatever the budget says.
     may_overflow: bool,
+    steps: usize,
 }
 
 impl Trial {
     pub(crate) fn has_failed(&self) -> bool {
         self.may_overflow && self.budget.is_exceeded()
+    }
+
+    /// Whether work of a known size may run now.
+    pub(crate) fn has_room_for(&self, steps: usize) -> bool {
+        steps <= self.steps
     }
 }
 
@@ -98,12 +104,13 @@ impl Schedule {
     pub(crate) fn trial(&mut self, now: Instant, waiter: Option<Waiter>) -> Trial {
         self.note_time(now);
         let Some(settings) = &self.settings else {
-            return Trial { budget: Budget::default(), is_full: true, may_overflow: false };
+            let budget = Budget::default();
+            return Trial { budget, is_full: true, may_overflow: false, steps: usize::MAX };
         };
         let is_full = self.for_next_turn.is_empty() && self.has_room()
             || waiter.is_some_and(|waiter| self.woken.contains(&waiter));
         let steps = if is_full { settings.request_steps } else { settings.free_steps };
-        Trial { budget: Budget::trial(steps), is_full, may_overflow: true }
+        Trial { budget: Budget::trial(steps), is_full, may_overflow: true, steps }
     }
 
     /// Whether some request was woken, and has not run yet.
@@ -113,8 +120,12 @@ impl Schedule {
 
     /// Counts the steps that a budget has taken on this thread.
     pub(crate) fn spend(&mut self, now: Instant, budget: &Budget) {
+        self.spend_steps(now, budget.spent());
+    }
+
+    pub(crate) fn spend_steps(&mut self, now: Instant, steps: usize) {
         self.note_time(now);
-        self.spent = self.spent.saturating_add(budget.spent());
+        self.spent = self.spent.saturating_add(steps);
     }
 
     /// Finds a place for a request whose trial has failed.
@@ -178,6 +189,10 @@ impl Schedule {
         // The computed state contains its own dot, so the partition's other puts must wait.
         // Reserving the dot instead would leave a gap in every clock if the result were discarded.
         *taken == partition && owner != key
+    }
+
+    pub(super) fn wait_for_next_turn(&mut self, key: SlotKey) {
+        self.for_next_turn.push_back(Waiter::Slot(key));
     }
 
     pub(super) fn wait_for_dot(&mut self, key: SlotKey) {

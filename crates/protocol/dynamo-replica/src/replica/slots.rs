@@ -40,6 +40,7 @@ use dynamo_versioning::{DotSet, Record, StoredRecord};
 
 use super::Job;
 use super::cache::{CachedRow, decode_own_row};
+use super::index::Parsed;
 use super::keyed_queue::HashKey;
 use super::loads::{LoadOwner, Loads};
 use super::schedule::Schedule;
@@ -148,6 +149,8 @@ struct Slot {
     state: State,
     /// Jobs that wait for their turn, at most `JOBS_PER_SLOT_MAX`.
     queue: VecDeque<Job>,
+    /// The terms that the worker has found for the next turn.
+    parsed: Option<Box<Parsed>>,
 }
 
 /// What a slot waits for.

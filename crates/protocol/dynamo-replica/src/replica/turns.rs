@@ -90,8 +90,10 @@ pub(super) struct TurnResult {
     pub(super) durability: Durability,
     /// Answers that wait until the record is stored with that durability.
     pub(super) awaiting: Awaiting,
-    /// Answers that wait for the checkpoint that the turn has asked for.
+    /// Answers that wait for the checkpoint or the index rows that the turn has asked for.
     pub(super) barriers: Vec<ReplyTo>,
+    /// Whether a build asks for the record's rows in the secondary indexes.
+    pub(super) is_reindexed: bool,
     /// Bytes of the jobs that have run.
     pub(super) bytes: usize,
     /// Whether a job was a part of a client's request.
@@ -142,6 +144,7 @@ impl<'a> Turn<'a> {
                 durability: Durability::Buffered,
                 awaiting: Awaiting::new(),
                 barriers: Vec::new(),
+                is_reindexed: false,
                 bytes: 0,
                 serves_client: false,
                 is_scheduled: false,
@@ -228,6 +231,10 @@ impl<'a> Turn<'a> {
             }
             Job::ReplacedRequests { versions, reply_to } => {
                 self.take_replaced_requests(held, &versions, reply_to);
+            }
+            Job::Reindex(reply_to) => {
+                self.result.is_reindexed = true;
+                self.result.barriers.push(reply_to);
             }
             // Delete the row, unless a write has filled it again.
             Job::DropCorrupt => self.result.changed |= held.stored.record.is_empty(),

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use dynamo_membership::BucketRow;
 use dynamo_messages::feed::FEEDS_FROM;
+use dynamo_messages::index::INDEXES_FROM;
 use dynamo_messages::patches::has_patchable;
 use dynamo_messages::{
     ATTEMPTS_FROM, EXTRAS_FROM, GROUPS_FROM, LIFETIMES_FROM, LINEARIZABLE_FROM, PATCHES_FROM,
@@ -13,10 +14,10 @@ use dynamo_versioning::StoredRecord;
 
 use super::head::{HEADS_FROM, needs_heads};
 use super::{
-    BUCKET, CHECKPOINT, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE, JOURNAL,
-    LEFTOVER, LOG_END, LOG_ENTRIES, LOG_HEADER, LOST_VOTES, MEMBERS, NAMES, REGISTER, REPORT,
-    REVOCATIONS, SETTINGS_KNOWN, SETTINGS_KNOWN_FROM, SORTED_INDEX, SORTED_INDEX_FROM, TAIL, TIME,
-    TimeRow, UNFINISHED, WANTED_LAYOUT,
+    BUCKET, CHECKPOINT, DEFINITIONS, FORGOTTEN_REMOVALS, Hint, INDEX, INDEX_FROM, INDEX_STATE,
+    JOURNAL, LEFTOVER, LOG_END, LOG_ENTRIES, LOG_HEADER, LOST_VOTES, MEMBERS, NAMES, REGISTER,
+    REPORT, REVOCATIONS, SETTINGS_KNOWN, SETTINGS_KNOWN_FROM, SORTED_INDEX, SORTED_INDEX_FROM,
+    TAIL, TERM, TIME, TimeRow, UNFINISHED, WANTED_LAYOUT,
 };
 use crate::disk::Column;
 
@@ -98,6 +99,9 @@ fn format_of_value(column: Column, key: &[u8], value: &Bytes) -> Option<Format> 
         Column::Meta if key == [FORGOTTEN_REMOVALS] => return Some(EXTRAS_FROM),
         Column::Meta if key.first() == Some(&BUCKET) => {
             return Some(BucketRow::decode(value).map_or(Format::FIRST, |row| row.format()));
+        }
+        Column::Meta if matches!(key, [DEFINITIONS | TERM, ..] | [INDEX_STATE, TERM, ..]) => {
+            return Some(INDEXES_FROM);
         }
         Column::Meta if needs_heads(key, value) => return Some(HEADS_FROM),
         Column::Meta if matches!(key, [SORTED_INDEX, ..] | [INDEX_STATE, SORTED_INDEX]) => {

@@ -1,7 +1,5 @@
 //! The rows of the two indexes of names, and the rows with their state.
 
-use core::ops::Range;
-
 use bytes::{BufMut, Bytes, BytesMut};
 use dynamo_messages::range::{KeyRange, RANGES_FROM};
 use dynamo_types::{Bucket, Format, Key, ObjectName, Position};
@@ -55,6 +53,12 @@ pub fn parse_index_key(row: &Bytes) -> Option<(Position, ObjectName)> {
     let bucket = Bucket::decode(row.slice(1..end)).ok()?;
     let key = Key::new(row.slice(end + 17..)).ok()?;
     Some((position, ObjectName { bucket, key }))
+}
+
+/// The position in a key of the index, or in the key just behind one.
+pub(crate) fn position_in_index_key(row: &[u8]) -> Option<Position> {
+    let end = row.iter().position(|byte| *byte == NAME_END)?;
+    Some(Position(u128::from_be_bytes(*row[end + 1..].first_chunk()?)))
 }
 
 /// The smallest key of the index after all rows of a bucket. Without a bucket, the first key.
@@ -154,16 +158,6 @@ impl IndexOrder {
         match self {
             Self::Ring => index_build_key(),
             Self::Key => sorted_index_build_key(),
-        }
-    }
-
-    /// The keys of all rows of this index.
-    pub(crate) fn rows(self) -> Range<Bytes> {
-        match self {
-            Self::Ring => index_key_behind(None)..index_end(),
-            Self::Key => {
-                Bytes::from_static(&[SORTED_INDEX])..Bytes::from_static(&[SORTED_INDEX + 1])
-            }
         }
     }
 }

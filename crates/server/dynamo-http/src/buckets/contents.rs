@@ -96,7 +96,13 @@ pub(super) async fn list_all(
         let size = SizeBody { keys: *keys, bytes: *bytes, exact: *is_exact };
         buckets.entry(bucket).or_insert_with(plain).size = Some(size);
     }
-    let (buckets, next) = (buckets.into_values().collect(), next.as_ref().map(Bucket::as_str));
+    let indexes = super::indexes::of(state, None).await?;
+    let with_indexes = |(name, ListedBucketBody { bucket, size })| ListedBucketBody {
+        bucket: bucket.with_indexes(name, &indexes),
+        size,
+    };
+    let (buckets, next) =
+        (buckets.into_iter().map(with_indexes).collect(), next.as_ref().map(Bucket::as_str));
     let cursor = next.map(|name| pages.cursor(name.as_bytes()));
     Ok(json(&BucketsBody { buckets, more: Some(next.is_some()), next, cursor }))
 }

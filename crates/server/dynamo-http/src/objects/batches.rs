@@ -1,4 +1,4 @@
-//! Reads a list of keys with ordinary gets, for a multi-get or a listing with values.
+//! Reads a list of keys with ordinary gets, for a multi-get, a listing with values or a query.
 //!
 //! A batch takes one round trip. Its gets reach the event loop in groups, which share iterations and packets
 //! to other nodes. The response always covers a non-empty prefix of the list. It ends early at its
@@ -52,6 +52,12 @@ impl Deadline {
         Self { began: state.clock.monotonic(), timeout: deadline::shorten(state, timeout) }
     }
 
+    /// The options of a listing whose keys are read afterwards. A slow listing returns a partial page at its timeout,
+    /// and the gets need the other half.
+    pub(super) fn for_listing(self, options: Options) -> Options {
+        Options { timeout_ms: Some(milliseconds(self.timeout / 2)), ..options }
+    }
+
     /// The time for the next batch, or `None` if its requests would probably time out.
     pub(super) fn remaining(self, state: &HttpState) -> Option<Duration> {
         let elapsed = state.clock.monotonic().saturating_since(self.began);
@@ -77,6 +83,15 @@ pub(super) struct Reads {
 }
 
 impl Reads {
+    /// The gets of listed keys. A local or degraded get could miss the value of a key, which would drop the key.
+    pub(super) fn after_listing(bucket: Bucket, options: Options, deadline: Deadline) -> Self {
+        let options = match bucket.is_linearizable() {
+            true => Options::default(),
+            false => Options { strict: true, ..options },
+        };
+        Self { bucket, options, extras: RequestExtras::default(), deadline }
+    }
+
     /// Passes the objects to `writer` in order. Fails unless at least the first key is handled.
     pub(super) async fn run(
         &self,

@@ -7,13 +7,13 @@ use axum::extract::State;
 use bytes::Bytes;
 use dynamo_json::KeyBody;
 use dynamo_messages::range::{KeyRange, Order, RangePage, RangeRequest};
-use dynamo_messages::{ListPage, Options, Reply, Request, RequestExtras};
+use dynamo_messages::{ListPage, Options, Reply, Request};
 use dynamo_types::{Bucket, Key};
 use http::{Response, Uri};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::batches::{Deadline, Reads, milliseconds};
+use super::batches::{Deadline, Reads};
 use super::objects_body::{KeyedObject, ObjectsWriter};
 use crate::cursor::{Kind, Scope};
 use crate::openapi::parameters::{
@@ -26,7 +26,7 @@ use crate::state::HttpState;
 use crate::target::{self, Query};
 
 /// Building an index takes seconds to hours, so faster retries would only add load.
-const INDEX_RETRY_AFTER_MS: u32 = 1000;
+pub(crate) const INDEX_RETRY_AFTER_MS: u32 = 1000;
 
 /// List keys
 ///
@@ -48,12 +48,9 @@ pub(crate) async fn list(
 ) -> Result<Response<Body>, Problem> {
     let bucket = target::bucket(uri.path(), target::OBJECTS)?;
     let mut query = Query::parse(uri.query())?;
-    let mut options = query.options(state.known_replication()?)?;
+    let options = query.options(state.known_replication()?)?;
     let values_by = query.flag("values")?.then(|| Deadline::new(&state, options));
-    if let Some(deadline) = values_by {
-        // A slow listing returns a partial page at its timeout, and the gets need the other half.
-        options.timeout_ms = Some(milliseconds(deadline.timeout / 2));
-    }
+    let options = values_by.map_or(options, |deadline| deadline.for_listing(options));
     let (request, scope) = request_of(query, bucket.clone(), options)?;
     let (keys, next) = match state.ask(request).await? {
         Reply::Page(ListPage { keys, more }) => {
@@ -71,12 +68,7 @@ pub(crate) async fn list(
         let body = page_body(&keys, next.as_ref(), &scope);
         return Ok(json_response(state.door.reserve_reply(body.len())?.tie_to(body).into()));
     };
-    // A local or degraded get could miss the value of a listed key, which would drop the key.
-    let options = match bucket.is_linearizable() {
-        true => Options::default(),
-        false => Options { strict: true, ..options },
-    };
-    let reads = Reads { bucket, options, extras: RequestExtras::default(), deadline };
+    let reads = Reads::after_listing(bucket, options, deadline);
     let writer = reads.run(&state, &keys, ObjectsWriter::for_listing()).await?;
     let (handled, unread) = keys.split_at(writer.handled());
     let next = if unread.is_empty() { next.as_ref() } else { handled.last() };

@@ -15,6 +15,7 @@ use dynamo_messages::datatypes::Outcome;
 use dynamo_messages::{ObjectReply, ReplyExtras, SiblingReply};
 use dynamo_service::quota::{SMALL_BYTES_MAX, Share};
 use dynamo_service::{Door, NoRoom};
+use dynamo_terms::{Scalar, Verifier};
 use dynamo_types::{Key, QuorumMet};
 use dynamo_versioning::Dot;
 use hyper::body::{Body, Frame, SizeHint};
@@ -41,6 +42,9 @@ pub(super) struct Objects<'a> {
 #[expect(dead_code, reason = "it only describes the JSON that `ObjectsWriter` writes")]
 pub(super) struct KeyedObject<'a> {
     key: KeyBody<'a>,
+    /// In the results of a query: the matching values of the index's fields. Strings end after 256 bytes.
+    #[schema(nullable = false)]
+    term: Option<Vec<serde_json::Value>>,
     /// Send it with the next write of this key.
     #[schema(nullable = false)]
     context: Option<String>,
@@ -106,11 +110,25 @@ impl Found {
         Ok(serde_json::to_writer(json, &KeyBody::of(&self.key))?)
     }
 
-    fn write(&self, json: &mut Vec<u8>) -> io::Result<()> {
+    /// The term of an index row, if a value of this object has it.
+    fn confirmed_term(&self, verifier: &Verifier, row: &[u8]) -> Option<Vec<Scalar>> {
+        let (Value::Plain(object), candidate) = (&self.value, verifier.candidate(row)?) else {
+            return None;
+        };
+        let values = object.siblings.iter().map(|sibling| &sibling.value[..]);
+        verifier.confirms(candidate.term, values).then_some(candidate.scalars)
+    }
+
+    fn write(&self, json: &mut Vec<u8>, term: &[Scalar]) -> io::Result<()> {
         // Base64 turns three bytes into four.
         json.reserve(self.bytes / 3 * 4);
         json.extend(br#"{"key":"#);
         self.write_key(json)?;
+        if let [first, rest @ ..] = term {
+            write!(json, r#","term":[{first}"#)?;
+            rest.iter().try_for_each(|scalar| write!(json, ",{scalar}"))?;
+            json.push(b']');
+        }
         if let Some(version) = self.version {
             write!(json, r#","etag":"\"{}\"""#, version_text(version))?;
         }
@@ -146,7 +164,7 @@ impl Found {
 /// The response for a snapshot. It takes its reply memory in one piece, so an idle node always has room for it.
 pub(super) fn whole(door: &Door, objects: &[Found]) -> Result<axum::body::Body, NoRoom> {
     let mut elements = Elements::default();
-    objects.iter().for_each(|found| elements.append(|json| found.write(json)));
+    objects.iter().for_each(|found| elements.append(|json| found.write(json, &[])));
     elements.seal_if_large(door.reserve_reply(elements.tail.len())?);
     Ok(ObjectsWriter { objects: elements, ..ObjectsWriter::default() }.finish(false, None))
 }
@@ -155,6 +173,8 @@ pub(super) fn whole(door: &Door, objects: &[Found]) -> Result<axum::body::Body, 
 #[derive(Default)]
 pub(super) struct ObjectsWriter {
     is_listing: bool,
+    /// For a query: its verifier, and the index row of each key.
+    candidates: Option<(Verifier, Vec<Bytes>)>,
     keys: Elements,
     objects: Elements,
     handled: usize,
@@ -166,6 +186,11 @@ impl ObjectsWriter {
         Self { is_listing: true, ..Self::default() }
     }
 
+    /// A writer that omits the objects which lack the term of their row.
+    pub(super) fn for_query(verifier: Verifier, rows: Vec<Bytes>) -> Self {
+        Self { candidates: Some((verifier, rows)), ..Self::default() }
+    }
+
     /// The number of keys that were written or omitted.
     pub(super) fn handled(&self) -> usize {
         self.handled
@@ -173,12 +198,16 @@ impl ObjectsWriter {
 
     /// Adds an object. If there is no memory for it, the response stays unchanged.
     pub(super) fn push(&mut self, door: &Door, found: &Found) -> Result<(), NoRoom> {
-        if !self.is_listing || found.has_value() {
+        let term = match &self.candidates {
+            Some((verifier, rows)) => found.confirmed_term(verifier, &rows[self.handled]),
+            None => (!self.is_listing || found.has_value()).then(Vec::new),
+        };
+        if let Some(term) = term {
             let lengths = [self.keys.tail.len(), self.objects.tail.len()];
             if self.is_listing {
                 self.keys.append(|json| found.write_key(json));
             }
-            self.objects.append(|json| found.write(json));
+            self.objects.append(|json| found.write(json, &term));
             let mut arrays = [&mut self.keys, &mut self.objects];
             let [Ok(keys), Ok(objects)] =
                 arrays.each_ref().map(|array| door.reserve_reply(array.tail.len()))
@@ -197,6 +226,19 @@ impl ObjectsWriter {
     }
 
     pub(super) fn finish(self, more: bool, next: Option<(&Key, &Scope)>) -> axum::body::Body {
+        let next = next.map(|(key, scope)| {
+            let (next, cursor) = (target::encoded(key), scope.cursor(key.as_bytes()));
+            format!(r#","next":"{next}","cursor":"{cursor}""#)
+        });
+        self.finish_with(more, &next.unwrap_or_default())
+    }
+
+    pub(super) fn finish_query(self, cursor: Option<String>) -> axum::body::Body {
+        let next = cursor.map(|cursor| format!(r#","cursor":"{cursor}""#));
+        self.finish_with(next.is_some(), &next.unwrap_or_default())
+    }
+
+    fn finish_with(self, more: bool, last_fields: &str) -> axum::body::Body {
         let mut chunks = VecDeque::new();
         if self.is_listing {
             chunks.extend(self.keys.into_chunks(r#"{"keys":["#));
@@ -204,14 +246,7 @@ impl ObjectsWriter {
         } else {
             chunks.extend(self.objects.into_chunks(r#"{"objects":["#));
         }
-        let next = next.map(|(key, scope)| {
-            format!(
-                r#","next":"{}","cursor":"{}""#,
-                target::encoded(key),
-                scope.cursor(key.as_bytes())
-            )
-        });
-        chunks.push_back(format!(r#"],"more":{more}{}}}"#, next.unwrap_or_default()).into());
+        chunks.push_back(format!(r#"],"more":{more}{last_fields}}}"#).into());
         axum::body::Body::new(Chunks(chunks))
     }
 }

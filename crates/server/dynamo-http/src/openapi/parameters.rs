@@ -44,6 +44,9 @@ groups! {
     OfKey {
         Path "key": key(), "Any bytes, percent-encoded. The limit on its length counts bytes.";
     }
+    OfIndex {
+        Path "index": text().pattern(Some("^[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}$")), "The name of the index.";
+    }
     Timeout {
         Query "timeout_ms": number(1, TIMEOUT_MS_MAX.into()), "How long the client waits.";
     }

@@ -28,6 +28,7 @@ impl Notices {
         standing.set_starting(is_unready(node));
         standing.set_awaits_any_member(node.awaits_any_member());
         standing.set_replication(node.replication());
+        standing.offer_indexes();
         let warns_unknown_at = now + UNKNOWN_WARNING_DELAY;
         Self { clock_warning: ClockWarning::new(), warns_unknown_at, standing }
     }

@@ -133,8 +133,10 @@ fn without_room(call: &Call, reply: &Reply) -> Option<Reply> {
     match reply.plain() {
         Reply::Updated(updated) => Some(without_results(updated)),
         Reply::Activity(_) => Some(overloaded()),
-        _ => matches!(call.ticket.route(), Route::Get | Route::List | Route::Changes)
-            .then(overloaded),
+        _ => {
+            matches!(call.ticket.route(), Route::Get | Route::List | Route::Query | Route::Changes)
+                .then(overloaded)
+        }
     }
 }
 
@@ -160,6 +162,7 @@ fn send(
         problem = match reply.plain() {
             Reply::Failed(failure) => Some(ProblemKind::of_failure(failure)),
             Reply::RangeRefused { .. } => Some(ProblemKind::IndexBuilding),
+            Reply::IndexRefused { reason, .. } => Some(ProblemKind::of_index_refusal(*reason)),
             Reply::ChangesRefused { reason, .. } => Some(ProblemKind::of_feed_refusal(*reason)),
             _ => problem,
         };

@@ -23,6 +23,13 @@ pub fn details(request: &Request) -> Option<String> {
         }
         Request::DeleteKeys { bucket, .. } => format!("delete keys of bucket {bucket}"),
         Request::RemoveBucket { bucket } => format!("remove the settings of bucket {bucket}"),
+        Request::PutIndex(index) => {
+            format!(
+                "create index {:?} of bucket {} on {:?}",
+                index.name, index.bucket, index.fields
+            )
+        }
+        Request::DropIndex { bucket, name } => format!("drop index {name:?} of bucket {bucket}"),
         Request::PlanChange { changes } => format!("plan: {}{new_n}", changes_text(changes)),
         Request::CommitChange { changes, plan } => {
             format!("commit plan {plan:032x}: {}{new_n}", changes_text(changes))

@@ -15,8 +15,15 @@ use crate::request_log::SharedRequestLog;
 use crate::sla::Meters;
 
 /// The routes that read or write stored data. A batch write counts as its puts and deletes.
-const OPERATIONS: [Route; 6] =
-    [Route::Get, Route::Put, Route::Delete, Route::List, Route::MultiGet, Route::Changes];
+const OPERATIONS: [Route; 7] = [
+    Route::Get,
+    Route::Put,
+    Route::Delete,
+    Route::List,
+    Route::MultiGet,
+    Route::Changes,
+    Route::Query,
+];
 
 impl Route {
     pub(crate) fn is_read_or_write(self) -> bool {

@@ -1,7 +1,7 @@
 //! Switches planted bugs on and demands that the checks find them.
 
 use dynamo_simulator::batch::{BatchPlan, run_batch};
-use dynamo_simulator::options::SEEDS_WITHOUT_FOLLOWERS;
+use dynamo_simulator::options::{SEEDS_WITHOUT_FOLLOWERS, SEEDS_WITHOUT_INDEXES};
 use dynamo_simulator::theme::Theme;
 use dynamo_types::planted::{Finder, PlantedBug};
 
@@ -74,7 +74,7 @@ fn plant(bug: PlantedBug) -> Result<(), String> {
 pub(crate) fn find_bugs(name: &str, arguments: &Arguments) -> Result<bool, String> {
     let bugs = if name == "all" {
         let found_here = |bug: &&PlantedBug| {
-            matches!(bug.finder(), Finder::Simulator | Finder::Followers)
+            matches!(bug.finder(), Finder::Simulator | Finder::Followers | Finder::Indexes)
                 || theme_of(bug.finder()).is_some()
         };
         PlantedBug::ALL.iter().filter(found_here).copied().collect()
@@ -103,9 +103,11 @@ fn find_bug(arguments: &Arguments, bug: PlantedBug) -> bool {
     let watch = crate::clock::Stopwatch::start();
     let mut plan = BatchPlan { runs: arguments.expect_found_within, ..arguments.plan() };
     plan.theme = plan.theme.or(theme_of(bug.finder()));
-    if bug.finder() == Finder::Followers {
-        plan.first_seed += SEEDS_WITHOUT_FOLLOWERS;
-    }
+    plan.first_seed += match bug.finder() {
+        Finder::Followers => SEEDS_WITHOUT_FOLLOWERS,
+        Finder::Indexes => SEEDS_WITHOUT_INDEXES,
+        _ => 0,
+    };
     let report = likely_part(plan, bug)
         .map(|part| run_batch(part, |_, _| {}))
         .filter(|report| report.failed_runs > 0)

@@ -94,6 +94,10 @@ fn refusal_after_loss(request: &Request) -> Option<Failure> {
         | Request::ListBuckets
         | Request::PutBucket { .. }
         | Request::RemoveBucket { .. }
+        | Request::PutIndex(_)
+        | Request::DropIndex { .. }
+        | Request::ListIndexes { .. }
+        | Request::Query(_)
         | Request::Revoke { .. }
         | Request::Revocations
         | Request::PlanChange { .. }

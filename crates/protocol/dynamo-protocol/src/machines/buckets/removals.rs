@@ -71,11 +71,14 @@ impl Buckets<'_> {
         if up_to <= self.state.table.forgotten_up_to() {
             return;
         }
+        let indexed = Vec::from_iter(self.state.table.indexes_in(u64::MAX).map(|it| it.0.clone()));
         let forgotten = self.state.table.forget_removals(up_to);
+        let unindexed = indexed.iter().filter(|bucket| self.state.table.indexes(bucket).is_none());
+        let unindexed = unindexed.map(|bucket| self.state.indexes_row(bucket));
         let delete =
             |bucket| StoreWrite::Delete { column: Column::Meta, key: rows::bucket_key(bucket) };
         let writes: Vec<StoreWrite> =
-            forgotten.iter().map(delete).chain(self.forgotten_row()).collect();
+            forgotten.iter().map(delete).chain(unindexed).chain(self.forgotten_row()).collect();
         self.base.replica.store_meta(writes, MetaTag::Buckets);
     }
 

@@ -105,6 +105,14 @@ impl KeyRequest {
         &transaction.operations
     }
 
+    /// The value of a put, or the values of a commit.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Bytes> {
+        self.operations().iter().filter_map(|operation| match &operation.action {
+            Action::Put { content: Content::Value { bytes, .. }, .. } => Some(bytes),
+            _ => None,
+        })
+    }
+
     /// Whether the request may change a key.
     pub(crate) fn is_write(&self) -> bool {
         match &self.action {

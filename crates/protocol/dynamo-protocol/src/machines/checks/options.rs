@@ -96,6 +96,11 @@ impl Checks<'_> {
                 self.membership.require(SCRIPTS_FROM, "a script or WATCH")
             }
             Request::PutBucket { settings, .. } => check_typed_settings(settings),
+            Request::PutIndex(_) | Request::Query(_) => {
+                let detail = "a typed bucket has no indexes, because its merged values differ from \
+                              what any replica stores; use a bucket without `@`";
+                Err(invalid(Invalid::Option, detail.into()))
+            }
             _ => Ok(()),
         }
     }

@@ -25,7 +25,7 @@ const KEYS_MAX: usize = 4096;
 /// about 2 MiB.
 const UNPUBLISHED_MAX: usize = 2048;
 /// About the length of an answer, which shares its lane with other messages.
-const REPLY_BYTES_MAX: usize = 1 << 20;
+pub(super) const REPLY_BYTES_MAX: usize = 1 << 20;
 /// Bytes of the records that one answer may cover. It loads those without a head, and a deletion loads all.
 const READ_BYTES_MAX: usize = 64 << 20;
 /// An answer reports the sizes of larger rows. At most 1,024 of them fit into [`READ_BYTES_MAX`].

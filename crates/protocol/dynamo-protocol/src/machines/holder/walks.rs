@@ -5,11 +5,13 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_messages::index::IndexScanReply;
 use dynamo_messages::range::RangeScanReply;
 use dynamo_messages::{BucketScanReply, CensusReply};
 
 use super::Holder;
 use super::census::CensusWalk;
+use super::queries::QueryWalk;
 use super::ranges::RangeWalk;
 use super::scan_answers::RowSizes;
 use super::scans::ScanWalk;
@@ -29,6 +31,7 @@ const PAGE_BYTES_MAX: u32 = 4 << 20;
 pub(super) enum Walk {
     Scan(Box<ScanWalk>),
     Range(Box<RangeWalk>),
+    Query(Box<QueryWalk>),
     Census(Box<CensusWalk>),
     Ledgers(Box<LedgerWalk>),
 }
@@ -38,7 +41,7 @@ pub(super) enum Walk {
 pub(super) enum Wait {
     /// At most this many rows of a range.
     Page(Column, (Bytes, Option<Bytes>), u32),
-    /// At most this many rows of the sorted index, from the end of a range.
+    /// At most this many rows of a sorted index, from the end of a range.
     BackwardPage((Bytes, Option<Bytes>), u32),
     /// These new loads, and the earlier ones.
     Loads(Vec<LoadId>),
@@ -56,6 +59,7 @@ impl Wait {
 pub(crate) enum OwnReply {
     Scan((BucketScanReply, RowSizes)),
     Range(RangeScanReply),
+    Query(IndexScanReply),
     Census(CensusReply),
 }
 
@@ -91,6 +95,7 @@ impl Holder<'_> {
         match &mut walk {
             Walk::Scan(scan) => self.scan_page_read(scan, page),
             Walk::Range(range) => self.range_page_read(range, page),
+            Walk::Query(query) => self.query_page_read(query, page),
             Walk::Census(census) => self.census_page_read(census, page),
             Walk::Ledgers(_) => unreachable!("ledgers are loaded by name"),
         }
@@ -104,6 +109,7 @@ impl Holder<'_> {
         match &mut walk {
             Walk::Scan(scan) => scan.loads.loaded(load, row),
             Walk::Range(range) => range.loads.loaded(load, row),
+            Walk::Query(_) => unreachable!("a query loads no records"),
             Walk::Census(census) => self.census_record_loaded(census, load, row),
             Walk::Ledgers(ledgers) => self.ledger_loaded(ledgers, load, row),
         }
@@ -114,6 +120,7 @@ impl Holder<'_> {
         let next = match &mut walk {
             Walk::Scan(scan) => self.next_of_scan(scan),
             Walk::Range(range) => self.next_of_range(range),
+            Walk::Query(query) => query.next_page(),
             Walk::Census(census) => self.next_of_census(census),
             Walk::Ledgers(ledgers) => {
                 (!ledgers.loads.is_empty()).then(|| Wait::Loads(ledgers.loads.begin(self.base)))
@@ -124,6 +131,7 @@ impl Holder<'_> {
             (None, Walk::Ledgers(ledgers)) => self.wait(number, ledgers.walk, ledgers.first),
             (None, Walk::Scan(scan)) => return self.answer_scan(*scan).map(OwnReply::Scan),
             (None, Walk::Range(range)) => return self.answer_range(*range).map(OwnReply::Range),
+            (None, Walk::Query(query)) => return self.answer_query(*query).map(OwnReply::Query),
             (None, Walk::Census(census)) => {
                 return self.answer_census(*census).map(OwnReply::Census);
             }

@@ -13,9 +13,10 @@ use dynamo_coordination::listing::{
     AnyList, List, ListEffect, ListPlan, PartitionGroups, Question, RangeList, key_group,
 };
 use dynamo_datatypes::Kind;
+use dynamo_messages::index::{IndexScan, IndexScanReply};
 use dynamo_messages::listing::{LISTED_VALUES_FROM, LISTING_FROM};
 use dynamo_messages::range::{
-    KeyRange, RANGES_FROM, RangePage, RangeRefusal, RangeRequest, RangeScan, RangeScanReply,
+    KeyRange, Order, RANGES_FROM, RangePage, RangeRefusal, RangeRequest, RangeScan, RangeScanReply,
 };
 use dynamo_messages::{
     BucketScan, BucketScanReply, Failure, Invalid, ListPage, ListedKey, OperationId, Options,
@@ -28,6 +29,7 @@ use dynamo_types::{
 };
 use dynamo_versioning::Content;
 
+use super::queries::{self, Rows};
 use super::{Listings, Operation, values};
 use crate::effect::Lane;
 use crate::event::ClientId;
@@ -74,6 +76,8 @@ pub(crate) enum ListPurpose {
     AnswerWithValues(ClientId),
     /// The client wants these keys in sorted order. The listing has no position or prefix of its own.
     AnswerRange(ClientId, KeyRange),
+    /// The client wants these rows of a secondary index.
+    AnswerQuery(ClientId, Rows),
     /// This operation deletes the keys.
     Delete(OperationId),
 }
@@ -128,6 +132,7 @@ enum Answer<'a> {
     /// Also has the sizes of the large rows, if the replica has reported them.
     Ring(BucketScanReply, &'a [(Position, u32)]),
     Range(RangeScanReply),
+    Rows(IndexScanReply),
 }
 
 impl Listings<'_> {
@@ -166,12 +171,14 @@ impl Listings<'_> {
     ) -> Result<(), Failure> {
         let RangeRequest { bucket, range, limit, options, .. } = request;
         self.membership.require(RANGES_FROM, "a sorted listing")?;
-        if !self.holder.can_scan(range.order) {
-            let detail = "descending order needs `NodeOptions::backward_scans`, which is not set";
-            return Err(invalid(Invalid::Unsupported, detail.into()));
-        }
+        self.check_order(range.order)?;
         let purpose = ListPurpose::AnswerRange(client, *range);
         self.list_requested(purpose, bucket, None, Bytes::new(), limit, options)
+    }
+
+    pub(super) fn check_order(&self, order: Order) -> Result<(), Failure> {
+        let detail = "descending order needs `NodeOptions::backward_scans`, which is not set";
+        self.holder.can_scan(order).ok_or_else(|| invalid(Invalid::Unsupported, detail.into()))
     }
 
     pub(super) fn begin_list(&mut self, listing: Listing) {
@@ -230,14 +237,25 @@ impl Listings<'_> {
         };
         plan.older_nodes = members().filter(|node| !self.knows_listing(*node)).collect();
         let r = |id| listing.needed.of(self.registers.read_size(id));
-        if let ListPurpose::AnswerRange(_, range) = &listing.purpose {
+        let mut grouped = |mut plan: ListPlan| {
             let (groups, tags) = self.state.range_layout.current(self.registers);
             plan.partitions = groups.representatives().map(with_replicas).collect();
-            (AnyList::Range(RangeList::of_groups(plan, groups, range.clone(), r)), Tags::All(tags))
-        } else {
-            plan.partitions =
-                count.partitions().filter(|id| *id >= first).map(with_replicas).collect();
-            (AnyList::Ring(List::needing(plan, r)), Tags::All(Arc::new(self.registers.tags())))
+            (plan, groups, Tags::All(tags))
+        };
+        match &listing.purpose {
+            ListPurpose::AnswerRange(_, range) => {
+                let (plan, groups, tags) = grouped(plan);
+                (AnyList::Range(RangeList::of_groups(plan, groups, range.clone(), r)), tags)
+            }
+            ListPurpose::AnswerQuery(_, rows) => {
+                let (plan, groups, tags) = grouped(plan);
+                (AnyList::Range(RangeList::of_rows(plan, groups, rows.range.order, r)), tags)
+            }
+            _ => {
+                plan.partitions =
+                    count.partitions().filter(|id| *id >= first).map(with_replicas).collect();
+                (AnyList::Ring(List::needing(plan, r)), Tags::All(Arc::new(self.registers.tags())))
+            }
         }
     }
 
@@ -343,6 +361,7 @@ impl Listings<'_> {
     /// Carries out a listing's effects, and keeps the listing while it waits for answers.
     fn drive_list(&mut self, id: OperationId, mut list: Box<ListOperation>) {
         let now = self.base.now.monotonic;
+        let mut found = (Vec::new(), None);
         let outcome = loop {
             match list.machine.poll_effect() {
                 None => {
@@ -369,6 +388,10 @@ impl Listings<'_> {
                     list.questions.insert(operation, open);
                 }
                 Some(ListEffect::Page { keys, next }) => break Ok((keys, next)),
+                Some(ListEffect::Rows { rows, next }) => {
+                    found = (rows, next);
+                    break Ok(Default::default());
+                }
                 Some(ListEffect::Failed { reached, needed }) => {
                     break Err(Failure::NotEnoughReplicas { reached, needed });
                 }
@@ -377,6 +400,8 @@ impl Listings<'_> {
         for operation in list.questions.into_keys().chain([id]) {
             self.end(operation);
         }
+        let is_index_missing = matches!(outcome, Err(Failure::NotEnoughReplicas { reached, needed })
+            if usize::from(reached) + list.machine.nodes_without_index().len() >= needed.into());
         match list.listing.purpose {
             ListPurpose::Answer(client) => {
                 let reply = outcome.map_or_else(Reply::Failed, |(keys, next)| page(keys, next));
@@ -396,7 +421,14 @@ impl Listings<'_> {
                 self.base.reply(client, reply);
             }
             ListPurpose::AnswerRange(client, _) => {
-                let reply = range_page(outcome, list.machine.nodes_without_index().len());
+                self.base.reply(client, range_page(outcome, is_index_missing));
+            }
+            ListPurpose::AnswerQuery(client, rows) => {
+                let reply = match outcome {
+                    Ok(_) => rows.page(found.0, found.1),
+                    Err(_) if is_index_missing => queries::still_building(),
+                    Err(failure) => Reply::Failed(failure),
+                };
                 self.base.reply(client, reply);
             }
             ListPurpose::Delete(deletion) => self.keys_to_delete_listed(deletion, outcome),
@@ -432,6 +464,11 @@ impl Listings<'_> {
         let tagged = |&id| (id, list.chosen_under.get(id).expect("the plan has this partition"));
         let partitions: Vec<_> = question.partitions.iter().map(tagged).collect();
         if let AnyList::Range(range) = &list.machine {
+            if let ListPurpose::AnswerQuery(_, rows) = &listing.purpose {
+                let (index, rows) = ((bucket, rows.id), range.remaining_rows(rows.range.clone()));
+                let scan = IndexScan::new(operation, index, rows, partitions, limit, remaining_ms);
+                return self.holder().ask_for_rows(node, scan);
+            }
             let keys = range.remaining();
             let scan = RangeScan::new(operation, bucket, keys, partitions, limit, remaining_ms);
             return self.holder().ask_for_range(node, scan);
@@ -488,6 +525,10 @@ impl Listings<'_> {
         self.question_answered(from, reply.operation, |_| Answer::Range(reply));
     }
 
+    pub(crate) fn index_scan_answered(&mut self, from: NodeId, reply: IndexScanReply) {
+        self.question_answered(from, reply.operation, |_| Answer::Rows(reply));
+    }
+
     /// A node of an older release answered about one partition.
     pub(crate) fn scan_answered(&mut self, from: NodeId, reply: ReplicaScanReply) {
         let ReplicaScanReply { operation, keys, reached, complete } = reply;
@@ -516,6 +557,7 @@ impl Listings<'_> {
         if let Some(open) = list.questions.get(&operation).filter(|it| it.question.node == from) {
             let reply = reply(&open.question);
             let (Answer::Ring(BucketScanReply { refused, .. }, _)
+            | Answer::Rows(IndexScanReply { refused, .. })
             | Answer::Range(RangeScanReply { refused, .. })) = &reply;
             if refused.len() < open.question.partitions.len() {
                 list.pace.note_scan(from);
@@ -528,6 +570,7 @@ impl Listings<'_> {
             self.restart_reconfigured(&mut list, refused);
             let open = list.questions.remove(&operation).expect("a restart closes no question");
             self.end(operation);
+            let is_query = matches!(list.listing.purpose, ListPurpose::AnswerQuery(..));
             match (&mut list.machine, reply) {
                 (AnyList::Ring(ring), Answer::Ring(reply, sizes)) => {
                     if let ListPurpose::Delete(deletion) = list.listing.purpose
@@ -538,7 +581,10 @@ impl Listings<'_> {
                         ring.answered(&open.question, reply);
                     }
                 }
-                (AnyList::Range(range), Answer::Range(reply)) => {
+                (AnyList::Range(range), Answer::Rows(reply)) if is_query => {
+                    range.rows_answered(&open.question, reply)
+                }
+                (AnyList::Range(range), Answer::Range(reply)) if !is_query => {
                     range.answered(&open.question, reply)
                 }
                 _ => return self.list_lost_peer(id, list, from),
@@ -559,15 +605,16 @@ impl Listings<'_> {
     }
 }
 
-/// `unindexed` counts the nodes that have refused because their sorted index is incomplete.
-fn range_page(outcome: Result<(Vec<ScannedKey>, Option<Key>), Failure>, unindexed: usize) -> Reply {
+/// `is_index_missing` says that the page would have succeeded if all replicas had their sorted index.
+fn range_page(
+    outcome: Result<(Vec<ScannedKey>, Option<Key>), Failure>,
+    is_index_missing: bool,
+) -> Reply {
     match outcome {
         Ok((keys, next)) => {
             Reply::Range(RangePage::new(keys.into_iter().map(|it| it.key).collect(), next))
         }
-        Err(Failure::NotEnoughReplicas { reached, needed })
-            if usize::from(reached) + unindexed >= needed.into() =>
-        {
+        Err(_) if is_index_missing => {
             let detail = "too many replicas are still building their sorted index; retry when the \
                           metric dynamo_sorted_index_complete is 1, or list without an order";
             Reply::RangeRefused { reason: RangeRefusal::IndexBuilding, detail: detail.into() }

@@ -134,6 +134,7 @@ impl Claim {
             | PeerMessage::ScanBucketWithValues(_)
             | PeerMessage::ScanRange(_)
             | PeerMessage::ScanRangeCompact(_)
+            | PeerMessage::ScanIndex(_)
             | PeerMessage::AskLog { .. }
             | PeerMessage::AskLogEnds
             | PeerMessage::WatchLogs { .. }

@@ -1,4 +1,4 @@
-//! Changes of bucket settings, and how other requests wait for them.
+//! Changes of bucket settings and of secondary indexes, and how other requests wait for them.
 //!
 //! The node that gets a change stores it, sends it to all members, and answers once a majority has
 //! stored it.
@@ -11,16 +11,19 @@
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_coordination::get::GetEvent;
 use dynamo_membership::BucketRow;
 use dynamo_messages::feed::{FEEDS_FROM, FeedSetting};
+use dynamo_messages::index::{INDEXES_FROM, Index, IndexRefusal};
 use dynamo_messages::{
-    EXTRAS_FROM, Failure, OperationId, PeerMessage, RESIZING_FROM, ReplicaReadReply,
-    ReplicaWriteReply, RequestExtras,
+    EXTRAS_FROM, Failure, Invalid, OperationId, PeerMessage, RESIZING_FROM, ReplicaReadReply,
+    ReplicaWriteReply, Reply, RequestExtras,
 };
+use dynamo_terms::{Definition, IndexError, check_name};
 use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId, Replication};
 
 use super::Requests;
@@ -28,6 +31,7 @@ use super::gets::Query;
 use super::operations::Operation;
 use crate::effect::Lane;
 use crate::event::ClientId;
+use crate::machines::base::invalid;
 use crate::machines::base::replies::Origin;
 use crate::machines::buckets::Buckets;
 use crate::machines::membership::UNCONFIRMED;
@@ -73,11 +77,14 @@ pub(super) struct SetBucket {
 }
 
 /// What an operator has asked for.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 enum Change {
     /// Without a policy or a feed, the bucket keeps its own.
     Set(BucketSettings, Option<BucketPolicy>, Option<FeedSetting>),
+    /// Also drops the bucket's indexes.
     Remove,
+    /// Creates the named index with these fields, or drops it.
+    Index(String, Option<Definition>),
 }
 
 impl SetBucket {
@@ -86,7 +93,8 @@ impl SetBucket {
     fn must_outbid(&self, row: &BucketRow) -> bool {
         let is_tie =
             row.entry.version == self.row.entry.version && !row.is_removal && !self.row.is_removal;
-        row.supersedes(&self.row) && !is_tie && self.redone < REDONE_MAX
+        let is_of_row = !matches!(self.change, Change::Index(..));
+        is_of_row && row.supersedes(&self.row) && !is_tie && self.redone < REDONE_MAX
     }
 }
 
@@ -124,6 +132,32 @@ impl Requests<'_> {
         }
     }
 
+    /// Creates an index, and answers with the bucket's indexes once a majority has stored them.
+    pub(crate) fn put_index_requested(
+        &mut self,
+        client: ClientId,
+        Index { bucket, name, fields, .. }: Index,
+    ) -> Result<(), Failure> {
+        let fields = Definition::new(fields);
+        let fields = fields.map_err(|error| invalid(Invalid::Settings, error.to_string()))?;
+        self.index_change_requested(client, bucket, name, Some(fields))
+    }
+
+    /// Creates an index, or drops it if there are no fields.
+    pub(crate) fn index_change_requested(
+        &mut self,
+        client: ClientId,
+        bucket: Bucket,
+        name: String,
+        fields: Option<Definition>,
+    ) -> Result<(), Failure> {
+        self.membership.require(INDEXES_FROM, "a secondary index")?;
+        check_name(&name).map_err(|error| invalid(Invalid::Settings, error.to_string()))?;
+        let n = self.registers.shown_replication();
+        self.change_requested(client, bucket, Change::Index(name, fields), n);
+        Ok(())
+    }
+
     fn change_requested(
         &mut self,
         client: ClientId,
@@ -132,10 +166,17 @@ impl Requests<'_> {
         n: Replication,
     ) {
         let origin = Origin::Client(client);
-        let row = match self.apply(&bucket, change, n) {
+        let row = match self.apply(&bucket, &change, n) {
             Ok(row) => row,
             Err(failure) => return self.fail(origin, failure),
         };
+        // The change of an index waits until a majority has told its indexes. A node that is cut off would
+        // otherwise make a change that later displaces an acknowledged index.
+        if !matches!(change, Change::Index(..))
+            && let Err(error) = self.apply_to_indexes(&bucket, &change)
+        {
+            return self.refuse_index(origin, &error);
+        }
         let deadline = self.base.now.monotonic + self.base.config.timing.request_timeout;
         let stored = BTreeSet::new();
         self.await_majority(SetBucket {
@@ -155,12 +196,13 @@ impl Requests<'_> {
     fn apply(
         &mut self,
         bucket: &Bucket,
-        change: Change,
+        change: &Change,
         n: Replication,
     ) -> Result<BucketRow, Failure> {
         let mut buckets =
             Buckets { state: self.buckets, base: self.base, registers: self.registers };
-        match change {
+        match *change {
+            Change::Index(..) => Ok(buckets.state.table().row(bucket)),
             Change::Set(settings, policy, feed) => buckets.set(bucket, (settings, n), policy, feed),
             Change::Remove => {
                 buckets.remove(bucket, &Vec::from_iter(self.membership.other_members()))
@@ -168,10 +210,37 @@ impl Requests<'_> {
         }
     }
 
+    /// Makes the part of a change that concerns indexes. Returns whether the table lacked it.
+    fn apply_to_indexes(&mut self, bucket: &Bucket, change: &Change) -> Result<bool, IndexError> {
+        let mut buckets =
+            Buckets { state: self.buckets, base: self.base, registers: self.registers };
+        match change {
+            Change::Set(..) => Ok(false),
+            Change::Remove => Ok(buckets.drop_indexes(bucket, None)),
+            Change::Index(name, None) => Ok(buckets.drop_indexes(bucket, Some(name))),
+            Change::Index(name, Some(fields)) => buckets.create_index(bucket, (name, fields)),
+        }
+    }
+
+    fn refuse_index(&mut self, origin: Origin, error: &IndexError) {
+        let detail = error.to_string();
+        match error {
+            IndexError::Conflict(_) => {
+                self.answer(origin, Reply::IndexRefused { reason: IndexRefusal::Conflict, detail })
+            }
+            _ => self.fail(origin, invalid(Invalid::Settings, detail)),
+        }
+    }
+
     fn await_majority(&mut self, set: SetBucket) {
+        let parts = match set.change {
+            Change::Set(..) => (true, false),
+            Change::Remove => (true, self.membership.format() >= INDEXES_FROM),
+            Change::Index(..) => (false, true),
+        };
         let members = self.membership.connected(self.base);
         let id = Buckets { state: self.buckets, base: self.base, registers: self.registers }
-            .spread(&set.bucket, members);
+            .spread(&set.bucket, parts, members);
         self.keep(id, Operation::SetBucket(Box::new(set)));
     }
 
@@ -221,7 +290,7 @@ impl Requests<'_> {
         for id in lost {
             let Some(set) = self.take_set_bucket(id) else { continue };
             self.end(id);
-            match self.apply(bucket, set.change, set.n) {
+            match self.apply(bucket, &set.change, set.n) {
                 Ok(row) => {
                     let (stored, redone) = (BTreeSet::new(), set.redone + 1);
                     self.await_majority(SetBucket { row, stored, redone, ..*set });
@@ -253,7 +322,19 @@ impl Requests<'_> {
             return self.keep(id, Operation::SetBucket(set));
         }
         self.end(id);
-        self.answer(set.origin, self.buckets.reply_of(set.bucket, &set.row, set.n));
+        // The majority has sent the indexes that this node had missed. The change is still to be made, or they
+        // may have undone it.
+        match (self.apply_to_indexes(&set.bucket, &set.change), &set.change) {
+            (Err(error), _) => self.refuse_index(set.origin, &error),
+            // The deadline bounds these attempts.
+            (Ok(true), _) => self.await_majority(SetBucket { stored: BTreeSet::new(), ..*set }),
+            (Ok(false), Change::Index(..)) => {
+                self.answer(set.origin, self.buckets.indexes_reply(Some(&set.bucket)));
+            }
+            (Ok(false), Change::Set(..) | Change::Remove) => {
+                self.answer(set.origin, self.buckets.reply_of(set.bucket, &set.row, set.n));
+            }
+        }
     }
 
     /// The bucket of a get or a put. `None` for all other operations.

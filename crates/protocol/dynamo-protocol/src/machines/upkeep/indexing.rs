@@ -1,7 +1,8 @@
-//! Paces the build and the purge of the index of names by the background budget.
+//! Paces the build and the purge of the indexes by the background budget.
 
 use core::time::Duration;
 
+use dynamo_messages::WriteOutcome;
 use dynamo_repair::budget::Work;
 use dynamo_replica::{IndexPage, PAGE_BYTES, PAGE_ROWS};
 
@@ -36,7 +37,7 @@ impl Upkeep<'_> {
     pub(crate) fn index_page_read(&mut self, step: u64, Page { rows, end, failed, .. }: Page<'_>) {
         self.base.counters.loads_failed += u64::from(failed);
         // A page with a damaged range brings the rows around it, and the step goes on behind them.
-        if failed && rows.is_empty() {
+        if failed && (rows.is_empty() || !self.base.replica.may_skip_unreadable_rows()) {
             return self.index_step_ended(step, false);
         }
         // Writing a row of the index costs about as much as reading the record. A page that ends
@@ -46,6 +47,12 @@ impl Upkeep<'_> {
         self.base.spend(Work::Upkeep, units);
         self.base.replica.index_page_read(step, rows, end, &mut self.base.counters);
         self.index_if_due();
+    }
+
+    pub(crate) fn reindexed(&mut self, step: u64, bytes: u32, outcome: WriteOutcome) {
+        if !self.base.replica.reindexed(step, bytes, outcome) {
+            self.index_step_ended(step, false);
+        }
     }
 
     pub(crate) fn index_step_ended(&mut self, step: u64, is_stored: bool) {

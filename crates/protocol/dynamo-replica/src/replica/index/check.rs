@@ -7,22 +7,34 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use dynamo_terms::terms;
 use dynamo_types::{ObjectName, PartitionId, Position};
 
 use super::mark;
+use super::terms::values_of;
 use crate::counters::Counters;
 use crate::disk::{Column, LoadId, LoadedRow, ScannedRow, put_meta, record_in};
 use crate::replica::{LoadOwner, MetaTag, Replica, ReplicaEffect};
-use crate::rows::{self, HEAD_VALUE_BYTES_MIN, HEADS_FROM, IndexBuild, IndexOrder};
+use crate::rows::{self, HEAD_VALUE_BYTES_MIN, HEADS_FROM, IndexBuild, IndexId, IndexOrder};
 
 /// The small records of a page that are looked up, and likewise the large ones. A lost block of the index
 /// holds a hundred rows, so one pass of the scrub will probably notice it.
 const CHECKS_MAX: usize = 16;
+/// The bytes of a page's values that are parsed to look up their terms: about half a millisecond.
+const PARSED_BYTES_MAX: usize = 64 << 10;
+
+/// The index in which a lookup expects a row.
+#[derive(Debug)]
+enum Source {
+    Names(IndexOrder),
+    /// A secondary index, with its generation.
+    Terms(IndexId, u64),
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Check {
     /// Lookups in progress, with the partition's `revision` at which their records existed.
-    lookups: BTreeMap<LoadId, (IndexOrder, Position, u64)>,
+    lookups: BTreeMap<LoadId, (Source, Position, u64)>,
     /// The correct index values of the page's large and sampled records. A record leaves this map when its
     /// slot begins a store, so the check never overwrites a newer head.
     expected: BTreeMap<Position, (ObjectName, Bytes)>,
@@ -54,15 +66,38 @@ impl Replica {
         for row in large.iter().copied().chain(sample(&small, pages)) {
             self.note_expected_value(row);
         }
-        let sampled = sample(&large, pages).chain(sample(&small, pages));
-        for (position, name) in sampled.filter_map(|row| rows::parse_object_key(&row.key)) {
-            for &order in &orders {
+        let mut unparsed = PARSED_BYTES_MAX;
+        for row in sample(&large, pages).chain(sample(&small, pages)) {
+            let Some((position, name)) = rows::parse_object_key(&row.key) else { continue };
+            let names = orders.iter().map(|it| (Source::Names(*it), it.row_key(position, &name)));
+            for (source, key) in names.chain(self.term_rows(&name, row, &mut unparsed)) {
                 let load = self.loads.begin(LoadOwner::IndexCheck);
-                let key = order.row_key(position, &name);
-                self.index.check.lookups.insert(load, (order, position, revision));
+                self.index.check.lookups.insert(load, (source, position, revision));
                 self.effects.push_back(ReplicaEffect::Load { load, column: Column::Meta, key });
             }
         }
+    }
+
+    /// One row of a record in each complete secondary index, if its first value has at most `unparsed` bytes.
+    fn term_rows(
+        &self,
+        name: &ObjectName,
+        row: &ScannedRow,
+        unparsed: &mut usize,
+    ) -> Vec<(Source, Bytes)> {
+        let indexes = self.index.secondaries.maintained(&name.bucket);
+        let complete =
+            Vec::from_iter(indexes.filter_map(|(id, _)| Some((id, self.complete_index(id)?))));
+        let stored = (!complete.is_empty()).then(|| record_in(row)).flatten();
+        let value = stored.as_ref().and_then(|it| values_of(it.record.siblings()).next());
+        let Some(value) = value.filter(|value| value.len() <= *unparsed) else { return Vec::new() };
+        *unparsed -= value.len();
+        let found = terms(complete.iter().map(|(_, (fields, _))| *fields), value);
+        let rows = complete.into_iter().zip(found).filter_map(|((id, (_, generation)), terms)| {
+            let key = id.row_key(&[terms.ok()?.first()?, name.key.as_bytes()]);
+            Some((Source::Terms(id.clone(), generation), key))
+        });
+        rows.collect()
     }
 
     fn note_expected_value(&mut self, row: &ScannedRow) {
@@ -78,19 +113,26 @@ impl Replica {
     /// Takes the result of a lookup.
     pub fn index_checked(&mut self, load: LoadId, row: &LoadedRow, counters: &mut Counters) {
         let check = &mut self.index.check;
-        let (order, position, revision) =
+        let (source, position, revision) =
             check.lookups.remove(&load).expect("a lookup owns this load");
         let id = self.copies.partition_of(position);
-        match row {
-            LoadedRow::Found(found) => {
+        match (row, source) {
+            (LoadedRow::Found(_), Source::Terms(..)) => {}
+            (LoadedRow::Found(found), Source::Names(_)) => {
                 if check.expected.get(&position).is_some_and(|(_, value)| value != found) {
                     self.write_expected_values();
                 }
             }
-            LoadedRow::Failed => counters.loads_failed += 1,
+            (LoadedRow::Failed, _) => counters.loads_failed += 1,
             // After a store, the record may be gone too.
-            LoadedRow::Absent if self.copies.partition(id).revision() != revision => {}
-            LoadedRow::Absent | LoadedRow::Damaged => self.rebuild_index(order, None, counters),
+            (LoadedRow::Absent, _) if self.copies.partition(id).revision() != revision => {}
+            (LoadedRow::Absent, Source::Terms(..)) if !check.expected.contains_key(&position) => {}
+            (_, Source::Names(order)) => self.rebuild_index(order, None, counters),
+            (_, Source::Terms(index, generation)) => {
+                if self.complete_index(&index).is_some_and(|(_, now)| now == generation) {
+                    self.found_damaged_term(&index, counters);
+                }
+            }
         }
         if self.index.check.lookups.is_empty() {
             self.index.check.expected.clear();

@@ -18,6 +18,7 @@ use crate::counters::Counters;
 use crate::disk::{Column, LoadedRow, StoreWrite, put_meta};
 use crate::replica::cache::CachedRow;
 use crate::replica::hint_space::HintChange;
+use crate::replica::index::{Parsed, TermChange};
 use crate::replica::schedule::Waiter;
 use crate::replica::stores::{RecordStore, RowChange};
 use crate::replica::turns::{Turn, TurnResult};
@@ -81,14 +82,23 @@ impl Replica {
         }
         slots.bytes += bytes;
         let key = Arc::new(key);
-        self.begin_load(Slot { key, state: State::Scheduled, queue: VecDeque::from([job]) });
+        let queue = VecDeque::from([job]);
+        self.begin_load(Slot { key, state: State::Scheduled, queue, parsed: None });
     }
 
     /// Continues a slot that has waited in the schedule.
     pub fn wake_slot(&mut self, key: &SlotKey) {
+        self.wake_slot_with(key, None);
+    }
+
+    pub(in crate::replica) fn wake_slot_with(
+        &mut self,
+        key: &SlotKey,
+        parsed: Option<Box<Parsed>>,
+    ) {
         let slot =
             self.slots.open.remove(key).filter(|slot| matches!(slot.state, State::Scheduled));
-        self.begin_load(slot.expect("a slot waits until it is woken"));
+        self.begin_load(Slot { parsed, ..slot.expect("a slot waits until it is woken") });
     }
 
     fn begin_load(&mut self, mut slot: Slot) {
@@ -207,12 +217,22 @@ impl Replica {
     /// Applies the waiting jobs to the record that the disk holds. If they change it, the slot is
     /// open again until that is stored.
     fn run_turn(&mut self, now: Now, mut slot: Slot, before: RowContent, counters: &mut Counters) {
-        let Slot { key, queue, state } = &mut slot;
+        let Slot { key, queue, state, parsed } = &mut slot;
         if self.stores.is_stopped() {
             self.schedule.has_run(|| Waiter::Slot(SlotKey::clone(key)));
             return self.close_stopped_slot(key, &before, core::mem::take(queue));
         }
-        let (after, mut result) = Turn::new(self, now, key, counters).run(&before, queue);
+        let (after, mut result) = if self.has_terms(key) {
+            let turn = self.run_indexed_turn(now, key, (&before, parsed.take()), queue, counters);
+            let Some(turn) = turn else {
+                self.schedule.has_run(|| Waiter::Slot(SlotKey::clone(key)));
+                *state = State::Scheduled;
+                return self.slots.open.insert(slot);
+            };
+            turn
+        } else {
+            Turn::new(self, now, key, counters).run(&before, queue)
+        };
         self.schedule.has_run(|| Waiter::Slot(SlotKey::clone(key)));
         self.stores.add_barriers(core::mem::take(&mut result.barriers));
         if result.lost {
@@ -248,6 +268,42 @@ impl Replica {
                 self.slots.open.insert(slot);
             }
         }
+    }
+
+    /// Runs the jobs whose values there is time to parse, and adds the record's rows in the secondary indexes to the
+    /// batch. `None` if the slot waits in the schedule instead.
+    fn run_indexed_turn(
+        &mut self,
+        now: Now,
+        key: &SlotKey,
+        (held, parsed): (&RowContent, Option<Box<Parsed>>),
+        queue: &mut VecDeque<Job>,
+        counters: &mut Counters,
+    ) -> Option<(RowContent, TurnResult)> {
+        let before = &held.stored.record;
+        let jobs = match parsed {
+            Some(_) => queue.len().min(1),
+            None => self.schedule_parsing(now.monotonic, key, before, queue)?,
+        };
+        let mut later = queue.split_off(jobs);
+        let (next, mut result) = Turn::new(self, now, key, counters).run(held, queue);
+        // After a store the slot runs again anyway.
+        if !result.changed && queue.is_empty() && !later.is_empty() {
+            self.schedule.wait_for_next_turn(key.clone());
+            result.is_scheduled = true;
+        }
+        queue.append(&mut later);
+        if result.changed || result.is_reindexed {
+            let after = if result.changed { &next.stored.record } else { before };
+            let (is_reindexed, parsed) = (result.is_reindexed, parsed.as_deref());
+            self.update_terms(
+                now,
+                key,
+                TermChange { before, after, is_reindexed, parsed },
+                counters,
+            );
+        }
+        Some((next, result))
     }
 
     /// Adds a changed record to the write batch.

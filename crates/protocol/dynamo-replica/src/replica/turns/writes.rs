@@ -297,7 +297,7 @@ impl Turn<'_> {
                     && !self.result.lost
                     && self.copies.is_checked_by_majority(partition);
             }
-            ReplyTo::Local(_) | ReplyTo::Peer { .. } | ReplyTo::Nobody => {}
+            ReplyTo::Local(_) | ReplyTo::Peer { .. } | ReplyTo::Build { .. } | ReplyTo::Nobody => {}
         }
         self.result.answer_when_stored(job.reply_to, job.durability);
     }

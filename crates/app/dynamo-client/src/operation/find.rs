@@ -1,0 +1,188 @@
+//! Finding objects by the fields of a secondary index.
+
+use bytes::Bytes;
+use dynamo_messages::index::{Candidates, IndexRefusal, QueryRequest, ROW_BYTES_MAX, Search};
+use dynamo_messages::range::Order;
+use dynamo_messages::{Invalid, Options, Reply, Request};
+use dynamo_terms::{Definition, Query, Scalar, Verifier, check_name};
+use dynamo_types::limits::LIST_LIMIT_MAX;
+use dynamo_types::{Bucket, Key};
+
+use super::Object;
+use super::options::request_options;
+use crate::client::{Attempt, CallOptions, Client};
+use crate::error::FindError;
+use crate::version::Version;
+
+/// A page holds the values of all its results, so it is smaller than a page of keys.
+const PAGE_SIZE_DEFAULT: u32 = 100;
+
+/// A query of a secondary index: pages of objects, ordered by their terms and then by their keys. See
+/// [`Client::find`].
+#[derive(Debug, Clone)]
+#[must_use = "nothing is read until `next_page` is awaited"]
+pub struct Find {
+    client: Client,
+    bucket: Bucket,
+    query: Query,
+    /// Its conditions are filled in for each request.
+    search: Search,
+    limit: u32,
+    options: Options,
+    call: CallOptions,
+    ended: bool,
+}
+
+/// An object that matches a query. An object with several matching terms is found once for each.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Found {
+    /// The object's key.
+    pub key: Key,
+    /// The matching values of the index's fields. Strings end after 256 bytes.
+    pub term: Vec<Scalar>,
+    /// The object with all its siblings, of which at least one has the term.
+    pub object: Object,
+    /// In a linearizable bucket: the version of the value.
+    pub version: Option<Version>,
+}
+
+impl Find {
+    pub(crate) fn new(client: &Client, bucket: Bucket, index: &str) -> Self {
+        let (client, search) = (client.clone(), Search::new(index.to_owned(), Bytes::new()));
+        let (query, options, call) = Default::default();
+        Self {
+            client,
+            bucket,
+            query,
+            search,
+            limit: PAGE_SIZE_DEFAULT,
+            options,
+            call,
+            ended: false,
+        }
+    }
+
+    /// Fixes the value of the next field. The bounds apply to the first field that is not fixed.
+    pub fn equal(mut self, value: impl Into<Scalar>) -> Self {
+        self.query.equal.push(value.into());
+        self
+    }
+
+    /// Sets the inclusive lower bound, in both orders. A bound matches only values of its own type.
+    pub fn from(mut self, value: impl Into<Scalar>) -> Self {
+        self.query.from = Some(value.into());
+        self
+    }
+
+    /// Sets the exclusive upper bound, in both orders.
+    pub fn below(mut self, value: impl Into<Scalar>) -> Self {
+        self.query.below = Some(value.into());
+        self
+    }
+
+    /// Finds only strings that begin with this text.
+    pub fn prefix(mut self, prefix: &str) -> Self {
+        self.query.prefix = Some(prefix.into());
+        self
+    }
+
+    /// Sets the order of the results. By default they ascend.
+    pub fn order(mut self, order: Order) -> Self {
+        self.search.order = order;
+        self
+    }
+
+    /// Continues an earlier query from its [`cursor`](Self::cursor).
+    pub fn after(mut self, cursor: impl Into<Bytes>) -> Self {
+        self.search.after = Some(cursor.into());
+        self
+    }
+
+    /// Sets how many objects a page has at most, from 1 to 1,000. The default is 100; values outside the range are
+    /// clamped to it.
+    pub fn page_size(mut self, objects: u32) -> Self {
+        self.limit = objects.clamp(1, LIST_LIMIT_MAX);
+        self
+    }
+
+    request_options! {
+        /// Sets how many replicas of each partition must answer, instead of the bucket's r.
+        r,
+        /// Sets how long the listing of a page, and the get of each object, may take.
+        timeout,
+    }
+
+    /// The place after the pages so far, for [`after`](Self::after). `None` before the first page and after the last.
+    #[must_use]
+    pub fn cursor(&self) -> Option<Bytes> {
+        self.search.after.clone()
+    }
+
+    /// Returns the next page, which is never empty, or `None` after the last one. After an error, the next call
+    /// asks for the same page again.
+    ///
+    /// # Errors
+    /// See [`FindError`].
+    pub async fn next_page(&mut self) -> Result<Option<Vec<Found>>, FindError> {
+        while !self.ended {
+            let page = self.candidates().await?;
+            let found = self.confirmed(&page).await?;
+            self.search.after = page.next.as_ref().map(|row| page.cursor(row));
+            self.ended = page.next.is_none();
+            if !found.is_empty() {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(crate) async fn candidates(&self) -> Result<Candidates, FindError> {
+        // A node's decoder would reject what is too long, and close the link.
+        let invalid = |detail: String| FindError::Invalid { reason: Invalid::Option, detail };
+        check_name(&self.search.index).map_err(|error| invalid(error.to_string()))?;
+        let mut search = self.search.clone();
+        search.conditions = self.query.encode().map_err(|error| invalid(error.to_string()))?.into();
+        if search.after.as_ref().is_some_and(|cursor| cursor.len() > ROW_BYTES_MAX) {
+            return Err(invalid("`after` is not the cursor of a query".to_owned()));
+        }
+        let request = |attempt: Attempt| {
+            let mut request = QueryRequest::new(self.bucket.clone(), search.clone(), self.limit);
+            request.options = Options { timeout_ms: Some(attempt.timeout_ms), ..self.options };
+            Request::Query(request)
+        };
+        match self.client.call(self.call.clone(), request).await?.1 {
+            Reply::Candidates(page) => Ok(page),
+            Reply::IndexRefused { reason: IndexRefusal::Unknown, detail } => {
+                Err(FindError::UnknownIndex { detail })
+            }
+            Reply::IndexRefused { detail, .. } => Err(FindError::IndexBuilding { detail }),
+            _ => Err(FindError::Unexpected),
+        }
+    }
+
+    /// Gets each candidate, and keeps those that still have their term.
+    async fn confirmed(&self, page: &Candidates) -> Result<Vec<Found>, FindError> {
+        let fields = Definition::new(&page.fields).map_err(|_| FindError::Unexpected)?;
+        let verifier = Verifier::new(fields, &self.query).map_err(|_| FindError::Unexpected)?;
+        let candidates = page.rows.iter().map(|row| {
+            let candidate = verifier.candidate(row)?;
+            Some((Key::new(candidate.key.to_vec()).ok()?, candidate))
+        });
+        let candidates: Vec<_> = candidates.collect::<Option<_>>().ok_or(FindError::Unexpected)?;
+        let keys = Vec::from_iter(candidates.iter().map(|(key, _)| key.clone()));
+        let mut gets = self.client.get_many(&self.bucket, keys);
+        if !self.bucket.is_linearizable() {
+            gets = self.options.r.into_iter().fold(gets.strict(), |gets, r| gets.r(r));
+        }
+        gets = self.call.timeout.into_iter().fold(gets, |gets, timeout| gets.timeout(timeout));
+        let answers = gets.answers().await?;
+        let found = candidates.into_iter().zip(answers).filter_map(|((key, candidate), answer)| {
+            let (object, version) = (answer.result, answer.version);
+            let values = object.siblings.iter().map(|sibling| &sibling.value[..]);
+            let is_confirmed = verifier.confirms(candidate.term, values);
+            is_confirmed.then_some(Found { key, term: candidate.scalars, object, version })
+        });
+        Ok(found.collect())
+    }
+}

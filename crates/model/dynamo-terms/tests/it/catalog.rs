@@ -1,0 +1,60 @@
+//! How nodes merge the indexes of a bucket, and how candidates are checked.
+
+use dynamo_terms::{Indexes, Query, Verifier};
+use proptest::prelude::*;
+
+use crate::{index, terms_of};
+
+fn merged(ours: &Indexes, theirs: &Indexes) -> Indexes {
+    let mut merged = ours.clone();
+    merged.merge(theirs);
+    merged
+}
+
+#[test]
+fn concurrent_creations_survive_and_a_drop_outlasts_a_stale_copy() {
+    let (mut here, mut there) = <(Indexes, Indexes)>::default();
+    here.create("a", &index(&["a"]), 5).unwrap();
+    there.create("b", &index(&["b"]), 7).unwrap();
+    let stale = merged(&here, &there);
+    assert_eq!(stale.iter().len(), 2);
+
+    let mut current = stale.clone();
+    current.drop_if(|name| name == "b");
+    assert_eq!(merged(&stale, &current), current);
+    // This node's clock is behind.
+    current.create("b", &index(&["other"]), 1).unwrap();
+    assert_eq!(merged(&stale, &current), current);
+}
+
+#[test]
+fn only_the_exact_term_confirms_a_candidate() {
+    let verifier = Verifier::new(index(&["age"]), &Query::default()).unwrap();
+    let term = terms_of(&["age"], r#"{"age": 1}"#).remove(0);
+    assert!(verifier.confirms(&term, [&b"text"[..], br#"{"age": 1.0}"#]));
+    assert!(!verifier.confirms(&term, [&br#"{"age": 2}"#[..], br#"{"age": "1"}"#]));
+}
+
+proptest! {
+    #[test]
+    fn nodes_agree_once_they_have_exchanged_their_indexes(
+        steps in prop::collection::vec((0..3_usize, 0..3_usize, 0..12_u8, 0..20_u64), 0..60),
+    ) {
+        let mut nodes: [Indexes; 3] = Default::default();
+        for (node, other, name, now) in steps {
+            match now % 4 {
+                0 => nodes[node].drop_if(|it| it == name.to_string()),
+                1 => nodes[node] = merged(&nodes[node], &nodes[other]),
+                _ => _ = nodes[node].create(&name.to_string(), &index(&[["x", "y", "z"][other]]), now),
+            }
+        }
+        prop_assert_eq!(merged(&nodes[0], &nodes[1]), merged(&nodes[1], &nodes[0]));
+        for (to, from) in [(0, 1), (1, 2), (2, 0)].repeat(6) {
+            nodes[to] = merged(&nodes[to], &nodes[from]);
+        }
+        prop_assert!(nodes.iter().all(|node| *node == nodes[0]));
+        let mut bytes = Vec::new();
+        nodes[0].encode(&mut bytes);
+        prop_assert_eq!(Indexes::decode(&bytes), Some(nodes[0].clone()));
+    }
+}
