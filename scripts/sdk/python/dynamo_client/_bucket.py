@@ -1,5 +1,6 @@
 """Buckets of objects, both always-writable and linearizable."""
 
+import sys
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
@@ -13,6 +14,7 @@ from ._batch import Operation, write_all
 from ._cluster import Cluster, Kind, Query, Request
 from ._commit import check_bucket, read_snapshot, send_commit
 from ._encoding import (
+    JSON,
     Codec,
     Duration,
     Key,
@@ -26,9 +28,10 @@ from ._encoding import (
     to_json,
 )
 from ._errors import BatchFailed, ConditionFailed, Conflict, DynamoError, NotFound, Undecodable
-from ._keyspace import Keyspace
+from ._indexes import Direction, Indexes, Scalar, conditions
+from ._keyspace import Keyspace, Page
 from ._pool import Lane
-from ._steps import Async, Steps, Sync, operation
+from ._steps import Async, Emit, Steps, Stream, Sync, operation, stream
 from ._turns import Turn
 
 T = TypeVar("T")
@@ -64,6 +67,8 @@ class Entry[T](Version):
     expires_at: datetime | None
     """When the last sibling expires."""
     _merge: Merge[T] | None = field(repr=False, compare=False)
+    term: tuple[Scalar, ...] = field(default=(), repr=False, compare=False)
+    """In the results of `find`: the matching values of the index's fields."""
 
     def __bool__(self) -> bool:
         return bool(self.siblings)
@@ -143,6 +148,7 @@ class BaseBucket[T](Keyspace[Entry[T]]):
         self._merge = merge
         self._on_undecodable = on_undecodable
         self._is_linearizable = name.startswith(":")
+        self._indexes = Indexes(cluster, self._segment, quorum)
 
     @operation
     def get(self, key: Key) -> Steps[Entry[T]]:
@@ -348,6 +354,72 @@ class BaseBucket[T](Keyspace[Entry[T]]):
         name, expiry = normalize(key), _latest([headers.get("dynamo-expires-at")])
         return Entry(headers["dynamo-context"], headers.get("etag"), name, siblings, expiry, self._merge)
 
+    @operation
+    def create_index(self, name: str, fields: Iterable[str], *, wait: bool = True) -> Steps[None]:
+        """Indexes fields such as `address.city` or `tags[]`, and waits until `find` works. Repeating it is harmless."""
+        if isinstance(fields, str):
+            raise TypeError("fields must be a list of paths")
+        yield from self._indexes.change("PUT", name, JSON.encode({"fields": list(fields)}))
+        if wait:
+            yield from self._indexes.wait_for_build(name)
+
+    @operation
+    def drop_index(self, name: str) -> Steps[None]:
+        """Drops an index, if it exists."""
+        return self._indexes.change("DELETE", name)
+
+    @operation
+    def indexes(self) -> Steps[dict[str, list[str]]]:
+        """Returns the fields of each index, by its name."""
+        return self._indexes.all()
+
+    @stream
+    def find(
+        self,
+        index: str,
+        *equal: Scalar,
+        start: Scalar | None = None,
+        below: Scalar | None = None,
+        prefix: str | None = None,
+        order: Direction = "asc",
+        limit: int | None = None,
+    ) -> Stream[Entry[T]]:
+        """Iterates over the entries whose leading fields are `equal`. The bounds apply to the next field."""
+        check("limit", limit, int | None, "an int")
+        wanted = conditions(equal, start, below, prefix, order)
+        left, cursor = sys.maxsize if limit is None else limit, None
+        while left:
+            found, cursor = yield from self._indexes.fetch(index, wanted, left, cursor)
+            for entry in map(self._listed, found):
+                if entry is not None:
+                    left -= 1
+                    yield Emit(entry)
+            if cursor is None:
+                return
+
+    @operation
+    def find_page(
+        self,
+        index: str,
+        *equal: Scalar,
+        start: Scalar | None = None,
+        below: Scalar | None = None,
+        prefix: str | None = None,
+        order: Direction = "asc",
+        limit: int = 100,
+        cursor: str | None = None,
+    ) -> Steps[Page[Entry[T]]]:
+        """Returns the next `limit` results of `find`. Only the last page has fewer, and it may be empty."""
+        check("limit", limit, int, "an int")
+        check("cursor", cursor, str | None, "a str")
+        wanted = conditions(equal, start, below, prefix, order)
+        entries: list[Entry[T]] = []
+        while True:
+            found, cursor = yield from self._indexes.fetch(index, wanted, limit - len(entries), cursor)
+            entries += [entry for entry in map(self._listed, found) if entry is not None]
+            if cursor is None or len(entries) >= limit:
+                return Page(entries, cursor)
+
     def _listed(self, found: dict[str, Any]) -> Entry[T] | None:
         try:
             return self._decoded(found)
@@ -369,7 +441,8 @@ class BaseBucket[T](Keyspace[Entry[T]]):
     def _entry(self, found: dict[str, Any]) -> Entry[T]:
         siblings = [self._codec.decode(b64decode(sibling["value"])) for sibling in found["siblings"]]
         expiry = _latest([sibling.get("expires_at") for sibling in found["siblings"]])
-        return Entry(found["context"], found.get("etag"), from_json(found["key"]), siblings, expiry, self._merge)
+        key, term = from_json(found["key"]), tuple(found.get("term", ()))
+        return Entry(found["context"], found.get("etag"), key, siblings, expiry, self._merge, term)
 
     def _write(
         self,

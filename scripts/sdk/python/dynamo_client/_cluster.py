@@ -328,7 +328,8 @@ class Cluster:
         if isinstance(result, Reply) or not result.is_temporary:
             node.avoid_until = 0
             return result
-        node.fail(result.name)
+        if result.code != "index-building":  # This says nothing about the node that has answered.
+            node.fail(result.name)
         result.seconds = monotonic() - sent
         if result.may_have_applied and not result.code and deadline != "none":
             result.may_run_until = sent + patience

@@ -37,11 +37,11 @@ class Changes:
 
 @dataclass(frozen=True)
 class Page[E]:
-    """A page of a range."""
+    """A page of a range or of a query."""
 
     entries: list[E]
     cursor: str | None
-    """URL-safe. Pass it with the same range to get the next page. None if the range has ended."""
+    """URL-safe. Pass it with the same conditions to get the next page. None at the end."""
 
 
 class Keyspace[E](ABC):

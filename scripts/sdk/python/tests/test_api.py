@@ -40,6 +40,27 @@ class FaultyNetwork(httpx.HTTPTransport):
         return response
 
 
+class Indexes(unittest.TestCase):
+    def test_an_index_finds_old_and_new_values_page_by_page(self) -> None:
+        for name in ("py-users", ":py-users"):
+            users = db.bucket(name, JSON, strict=True)
+            users.put("ada", {"city": "Oslo", "age": 36})
+            users.create_index("by-city", ["city", "age"])
+            users.put_many({"bob": {"city": "Oslo", "age": 17}, "eve": {"city": "Oslo", "age": 2**63 + 1}})
+            self.assertEqual(users.indexes(), {"by-city": ["city", "age"]})
+            found = [(user.key, user.term) for user in users.find("by-city", "Oslo", start=18)]
+            self.assertEqual(found, [("ada", ("Oslo", 36)), ("eve", ("Oslo", 2**63 + 1))])
+            first = users.find_page("by-city", prefix="O", order="desc", limit=2)
+            second = users.find_page("by-city", prefix="O", order="desc", limit=2, cursor=first.cursor)
+            self.assertEqual([user.key for user in first.entries + second.entries], ["eve", "ada", "bob"])
+            self.assertIsNone(second.cursor)
+            with self.assertRaises(dynamo.NotApplied) as refused:
+                users.create_index("by-city", ["city"])
+            self.assertEqual(refused.exception.code, "index-exists")
+            self.assertRaises(ValueError, list, users.find("by-city", math.nan))
+            users.drop_index("by-city")
+
+
 class Objects(unittest.TestCase):
     def test_odd_keys_and_binary_values_round_trip(self) -> None:
         bucket = db.bucket("py-keys", BYTES, strict=True)

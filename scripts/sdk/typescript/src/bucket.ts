@@ -12,7 +12,8 @@ import {
   DynamoError,
   UndecodableError,
 } from "./errors.js";
-import { Keyspace, type Quorum } from "./keyspace.js";
+import { type Index, Indexes, SEARCH, type Search } from "./indexes.js";
+import { Keyspace, type Page, type Quorum } from "./keyspace.js";
 import { checkEnd, checkOptions, checkType, isRecord } from "./options.js";
 import { Turn } from "./turns.js";
 
@@ -64,6 +65,7 @@ export interface UpdateOptions<T> {
 interface Found {
   key: JsonString;
   context: string;
+  term?: (boolean | number | string)[];
   etag?: string | null;
   siblings: { value: string | Uint8Array; expires_at?: string | null }[];
 }
@@ -92,11 +94,14 @@ export class Entry<T> extends Version {
   readonly siblings: T[];
   /** When the last sibling expires. */
   readonly expiresAt: Date | undefined;
+  /** In the results of `find`: the matching values of the index's fields. */
+  declare readonly term?: (boolean | number | string)[];
   readonly #merge: Merge<T> | undefined;
   #value: T | undefined;
 
-  constructor({ key, context, etag, siblings }: Found, codec: Codec<T>, merge?: Merge<T>) {
+  constructor({ key, context, etag, term, siblings }: Found, codec: Codec<T>, merge?: Merge<T>) {
     super(context, etag ?? undefined);
+    if (term) this.term = term;
     this.key = fromJson(key);
     this.siblings = siblings.map(({ value }) =>
       codec.decode(typeof value === "string" ? Buffer.from(value, "base64") : value),
@@ -121,6 +126,7 @@ export class Entry<T> extends Version {
 
 export class Bucket<T> extends Keyspace<Found, Entry<T>> {
   readonly isLinearizable = this.name.startsWith(":");
+  readonly #indexes = new Indexes(this.cluster, this.segment, this.quorum);
   readonly #codec: Codec<T>;
   readonly #merge: Merge<T> | undefined;
   readonly #onUndecodable: BucketOptions<T>["onUndecodable"];
@@ -353,6 +359,66 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
     } finally {
       turn.close();
     }
+  }
+
+  /**
+   * Indexes fields such as `address.city` or `tags[]`, and waits until `find` works. Repeating the
+   * call is harmless. `signal` ends only the wait.
+   */
+  async createIndex(
+    name: string,
+    fields: readonly string[],
+    options: { wait?: boolean; signal?: AbortSignal } = {},
+    ...extra: []
+  ): Promise<void> {
+    checkEnd(extra);
+    checkType("the fields", fields, "an array");
+    checkOptions(options, "wait", "signal");
+    await this.#indexes.change(name, fields);
+    if (options.wait ?? true) await this.#indexes.waitForBuild(name, options.signal);
+  }
+
+  /** Drops an index, if it exists. */
+  async dropIndex(name: string, ...extra: []): Promise<void> {
+    checkEnd(extra);
+    await this.#indexes.change(name);
+  }
+
+  async indexes(...extra: []): Promise<Index[]> {
+    checkEnd(extra);
+    return this.#indexes.all();
+  }
+
+  /** Iterates over the entries that match conditions on an index, fetching pages as needed. */
+  async *find(index: string, search: Search = {}, ...extra: []): AsyncGenerator<Entry<T>, void> {
+    checkEnd(extra);
+    checkOptions(search, ...SEARCH);
+    for await (const page of this.#indexes.pages<Found>(index, search))
+      yield* this.decode(page.objects);
+  }
+
+  /** Returns one page of the results of `find`. Its `limit` is 100 by default. */
+  async findPage(
+    index: string,
+    search: Search & { cursor?: string | null } = {},
+    ...extra: []
+  ): Promise<Page<Entry<T>>> {
+    checkEnd(extra);
+    checkOptions(search, ...SEARCH, "cursor");
+    const { cursor, limit = 100 } = search;
+    if (!(Number.isInteger(+limit) && limit > 0)) {
+      throw new RangeError("limit must be a positive integer");
+    }
+    const page: Page<Entry<T>> = { entries: [], cursor: undefined };
+    for await (const part of this.#indexes.pages<Found>(
+      index,
+      { ...search, limit },
+      cursor ?? undefined,
+    )) {
+      page.entries.push(...this.decode(part.objects));
+      page.cursor = part.cursor;
+    }
+    return page;
   }
 
   protected *decode(objects: Found[]): Iterable<Entry<T>> {

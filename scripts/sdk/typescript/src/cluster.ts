@@ -233,7 +233,8 @@ export class Cluster {
       const failure = result instanceof Reply ? undefined : result;
       status = result.status;
       error = failure && (failure.code ?? (status ? "not-a-node" : nameOf(failure.cause)));
-      if (error && failure?.isTemporary) node.avoid(error);
+      // A build of an index says nothing about the node that reports it.
+      if (error && failure?.isTemporary && failure.code !== "index-building") node.avoid(error);
       else node.avoidUntil = 0;
       this.#discovery?.notice(failure?.isTemporary ?? false);
       return result;

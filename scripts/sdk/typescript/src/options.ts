@@ -16,7 +16,7 @@ const IS = {
 /** An option has the same type in every method. The others are checked where they are encoded. */
 const OPTIONS: [Kind, RegExp][] = [
   ["a number", /Ms$|^(r|w|limit|offset|poolSize)$/],
-  ["a boolean", /^(strict|follow|lowest|reverse|discover|keepTtl)$/],
+  ["a boolean", /^(strict|follow|lowest|reverse|discover|keepTtl|wait)$/],
   ["a string", /^(context|cursor|idempotencyKey)$/],
   ["a function", /^(merge|fetch|onAttempt|onUndecodable)$/],
   ["an AbortSignal", /^signal$/],

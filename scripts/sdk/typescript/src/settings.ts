@@ -2,6 +2,7 @@
 
 import { Backoff, type Sender } from "./cluster.js";
 import { json } from "./encoding.js";
+import type { Index } from "./indexes.js";
 import { checkOptions } from "./options.js";
 
 /** The settings that can be changed, under their names in the HTTP API. */
@@ -24,6 +25,8 @@ export interface BucketSettings extends Settings {
   n: number;
   limits: { value_bytes_max: number; siblings_max: number };
   version: number;
+  /** Absent if the bucket has none. */
+  indexes?: Index[];
 }
 
 const NAMES = [

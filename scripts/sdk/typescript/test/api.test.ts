@@ -37,6 +37,28 @@ class FaultyNetwork {
   }
 }
 
+test("an index finds old and new values page by page", async () => {
+  const users = db.bucket("ts-users", text, strict);
+  const keys = (entries: dynamo.Entry<string>[]) => entries.map((entry) => entry.key);
+  await users.put("ada", '{"city":"Oslo","age":36}');
+  await users.createIndex("by-city", ["city", "age"]);
+  await users.put("bob", '{"city":"Oslo","age":17}');
+  await users.put("eve", `{"city":"Oslo","age":${2n ** 60n + 1n}}`);
+  deepEqual(await users.indexes(), [{ name: "by-city", fields: ["city", "age"] }]);
+  const adults = await all(users.find("by-city", { equal: ["Oslo"], from: 18 }));
+  deepEqual(keys(adults), ["ada", "eve"]);
+  deepEqual(adults[0]?.term, ["Oslo", 36]);
+  deepEqual(keys(await all(users.find("by-city", { equal: ["Oslo", 2n ** 60n + 1n] }))), ["eve"]);
+  const search = { prefix: "O", order: "desc", limit: 2 } as const;
+  const first = await users.findPage("by-city", search);
+  const second = await users.findPage("by-city", { ...search, cursor: first.cursor });
+  deepEqual(keys([...first.entries, ...second.entries]), ["eve", "ada", "bob"]);
+  equal(second.cursor, undefined);
+  await rejects(users.createIndex("by-city", ["city"]), { code: "index-exists" });
+  await rejects(all(users.find("by-city", { from: Number.NaN })), TypeError);
+  await users.dropIndex("by-city");
+});
+
 test("odd keys and binary values round-trip", async () => {
   const bucket = db.bucket("ts-keys", bytes, strict);
   const keys = ["a/../b", "b", "%2e", "%2F", "/", "a b+c?d#e&f", "ключ 💀", "\0\n", "\udcff"];
