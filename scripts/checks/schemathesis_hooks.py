@@ -15,6 +15,8 @@ WAIT_MS_MAX = 50_000
 CERTIFICATE = Path("client/identity/certificate.pem")
 LIMITS = {"value_bytes_max": 1 << 20, "siblings_max": 100}
 TRANSACTION_KEYS_MAX = 32
+# The fields of an index are paths that do not overlap.
+INDEX_FIELDS = ["a", "b.c", "d[]"]
 
 
 def before_call(_context: Any, case: Any, _options: Any) -> None:
@@ -77,6 +79,13 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
             keep_one_expiry(command)
         if "operations" in case.body:
             fit_operations(case)
+        if "fields" in case.body and "/indexes/" in case.path:
+            case.body["fields"] = INDEX_FIELDS
+        if case.path.startswith("/v1/query/"):
+            fit_query(case.body)
+        # A link from another operation can bring a typed bucket, which has no indexes.
+        if case.path.endswith("{index}") and is_typed(case):
+            case.path_parameters["bucket"] = "plain"
         # Only a bucket's name makes it linearizable.
         if case.body.get("profile") == "linearizable":
             del case.body["profile"]
@@ -138,6 +147,24 @@ def fit_operations(case: Any) -> None:
         for field in unsuitable:
             operation.pop(field, None)
         keep_one_expiry(operation)
+
+
+def fit_query(body: dict[str, Any]) -> None:
+    """The bounds have one type and a field of their own, strings are short, and only a node can make a cursor."""
+    body.pop("cursor", None)
+    bounds = [name for name in ("prefix", "from", "below") if body.get(name) is not None]
+    for name in bounds:
+        if type(body[name]) is type(body[bounds[0]]):
+            body[name] = shortened(body[name])
+        else:
+            del body[name]
+    if "equal" in body:
+        body["equal"] = [shortened(value) for value in body["equal"][: len(INDEX_FIELDS) - bool(bounds)]]
+
+
+def shortened(value: Any) -> Any:
+    """A query's string has fewer than 256 bytes, and a character takes up to four."""
+    return value[:63] if isinstance(value, str) else value
 
 
 def keep_one_expiry(command: dict[str, Any]) -> None:

@@ -45,7 +45,8 @@ fn the_gate_and_the_four_groups_run_each_check_once() {
 fn the_gate_has_fixed_content() {
     let expected = "format, tidy, scripts, alerts, clippy, test, examples, sdk, openapi, clients, \
                     shop, browser, chaos mixed, chaos redis, chaos linearizable, regressions, \
-                    seeds 1 to 300, seeds 1000001 to 1000100, seeds 1 to 40 with transactions";
+                    seeds 1 to 300, seeds 1000001 to 1000100, seeds 5296001 to 5296040, \
+                    seeds 1 to 40 with transactions";
     for line in ["", "--quick", "--minutes 0"] {
         assert_eq!(selected(line).unwrap().join(", "), expected, "{line}");
     }
