@@ -1,12 +1,8 @@
 //! The named indexes of one bucket, and how two nodes merge what they know of them.
 //!
-//! Each index has the time of its creation, and the set has a *floor*: the latest creation time among its dropped
-//! indexes. A merge keeps an index that only one side has, unless the other side's floor covers it. So concurrent
-//! creations all survive, and drops need no tombstones.
-//!
-//! A drop can therefore also remove an *older* index that the dropping node had not heard of. A node hears a
-//! majority before each change, so that can only hit a concurrent creation. A node that creates an index looks again
-//! once a majority has stored it, and creates it anew if it is gone.
+//! Each index has the time of its creation. A drop leaves a tombstone, which removes the earlier indexes of that
+//! name. The oldest tombstones give way to a *floor*, which removes every earlier index that the node does not have.
+//! So whatever one node has removed stays removed in every merge, and all nodes come to agree.
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -24,11 +20,17 @@ pub const INDEXES_MAX: usize = 8;
 /// The length of an index's name.
 pub const NAME_BYTES_MAX: usize = 64;
 
+/// The drops that a bucket remembers by name. They fill the rest of those 4 KiB. An index can be lost only if
+/// more names than this are dropped after its creation, by nodes that have not heard of it.
+const TOMBSTONES_MAX: usize = 16;
+
 /// The indexes of one bucket. The default has never had any.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Indexes {
     /// Each definition with its time of creation, in microseconds since 1970.
     by_name: BTreeMap<String, (u64, Definition)>,
+    /// The time of the latest drop of a name, by the hash of that name.
+    tombstones: BTreeMap<u64, u64>,
     floor: u64,
 }
 
@@ -65,6 +67,11 @@ pub fn check_name(name: &str) -> Result<(), IndexError> {
     if fits && name.bytes().all(is_allowed) { Ok(()) } else { Err(IndexError::Name) }
 }
 
+fn hash_of(name: &str) -> u64 {
+    let hash = blake3::hash(name.as_bytes());
+    u64::from_be_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+}
+
 impl Indexes {
     /// The fields of the index with this name.
     #[must_use]
@@ -89,41 +96,68 @@ impl Indexes {
             None if self.by_name.len() >= INDEXES_MAX => return Err(IndexError::BucketFull),
             None => {}
         }
-        let latest = self.by_name.values().map(|(since, _)| *since).fold(self.floor, u64::max);
-        self.by_name.insert(name.to_string(), (now.max(latest.saturating_add(1)), fields.clone()));
+        self.by_name.insert(name.to_string(), (self.next_time(now), fields.clone()));
         Ok(())
     }
 
-    /// Drops the indexes whose names are selected.
-    pub fn drop_if(&mut self, is_dropped: impl Fn(&str) -> bool) {
-        let dropped = self.by_name.extract_if(.., |name, _| is_dropped(name));
-        self.floor = dropped.map(|(_, (since, _))| since).fold(self.floor, u64::max);
+    /// Drops the indexes whose names are selected. `now` is in microseconds since 1970.
+    pub fn drop_if(&mut self, is_dropped: impl Fn(&str) -> bool, now: u64) {
+        let time = self.next_time(now);
+        for (name, _) in self.by_name.extract_if(.., |name, _| is_dropped(name)) {
+            self.tombstones.insert(hash_of(&name), time);
+        }
+        self.forget_tombstones();
     }
 
-    /// Takes in what another node knows. If two nodes have concurrently given one name to different fields, or
-    /// have together exceeded [`INDEXES_MAX`], the older indexes stay.
+    /// Takes in what another node knows. If two nodes have concurrently created one name, or have together
+    /// exceeded [`INDEXES_MAX`], the older indexes stay.
     pub fn merge(&mut self, other: &Self) {
-        let survivors = |ours: &Self, theirs: &Self| {
-            let all = ours.by_name.iter().filter(|(name, (since, fields))| {
-                *since > theirs.floor || theirs.get(name) == Some(fields)
-            });
-            Vec::from_iter(all.map(|(name, (since, it))| (*since, name.clone(), it.clone())))
-        };
-        let mut all = [survivors(self, other), survivors(other, self)].concat();
+        let both = self.by_name.iter().chain(&other.by_name);
+        let kept = both.filter(|it| !self.has_removed(*it) && !other.has_removed(*it));
+        let mut all = Vec::from_iter(kept.map(|(name, (at, it))| (*at, name.clone(), it.clone())));
         all.sort_unstable();
-        *self = Self { by_name: BTreeMap::new(), floor: self.floor.max(other.floor) };
+        self.by_name.clear();
         for (since, name, fields) in all {
-            // Of two creations with the same fields, the later one counts, because it may follow a drop.
-            if self.get(&name).map_or(self.by_name.len() < INDEXES_MAX, |kept| *kept == fields) {
-                self.by_name.insert(name, (since, fields));
+            if self.by_name.len() < INDEXES_MAX {
+                self.by_name.entry(name).or_insert((since, fields));
             }
         }
+        self.floor = self.floor.max(other.floor);
+        for (name, time) in &other.tombstones {
+            let known = self.tombstones.entry(*name).or_default();
+            *known = (*known).max(*time);
+        }
+        self.forget_tombstones();
     }
 
-    /// Appends the canonical bytes: the floor (8), and for each index its name after its length (1), its time of
-    /// creation (8) and its [definition](Definition::encode).
+    fn has_removed(&self, (name, index): (&String, &(u64, Definition))) -> bool {
+        let dropped_at = self.tombstones.get(&hash_of(name)).copied().unwrap_or_default();
+        index.0 <= dropped_at.max(self.floor) && self.by_name.get(name) != Some(index)
+    }
+
+    /// Raises the floor until few enough tombstones lie above it.
+    fn forget_tombstones(&mut self) {
+        let mut times = Vec::from_iter(self.tombstones.values().copied());
+        times.sort_unstable();
+        self.floor = times.into_iter().rev().skip(TOMBSTONES_MAX).fold(self.floor, u64::max);
+        self.tombstones.retain(|_, time| *time > self.floor);
+    }
+
+    /// A time after all changes that this node knows, even if its clock is behind.
+    fn next_time(&self, now: u64) -> u64 {
+        let times = self.by_name.values().map(|(since, _)| since).chain(self.tombstones.values());
+        now.max(times.copied().fold(self.floor, u64::max).saturating_add(1))
+    }
+
+    /// Appends the canonical bytes: the floor (8); the number of tombstones (1), each with its hash (8) and its time
+    /// (8); and for each index its name after its length (1), its time of creation (8) and its
+    /// [definition](Definition::encode).
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.floor.to_be_bytes());
+        out.push(u8::try_from(self.tombstones.len()).expect("there are at most 16 tombstones"));
+        for (name, time) in &self.tombstones {
+            out.extend([name.to_be_bytes(), time.to_be_bytes()].as_flattened());
+        }
         for (name, (since, definition)) in &self.by_name {
             put_text(name, out);
             out.extend(since.to_be_bytes());
@@ -136,7 +170,16 @@ impl Indexes {
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
         let number =
             |rest: &mut &[u8]| rest.split_off(..8)?.try_into().ok().map(u64::from_be_bytes);
-        let mut indexes = Self { floor: number(&mut bytes)?, by_name: BTreeMap::new() };
+        let mut indexes = Self { floor: number(&mut bytes)?, ..Self::default() };
+        let count = usize::from(*bytes.split_off_first()?);
+        for _ in 0..count {
+            let (name, time) = (number(&mut bytes)?, number(&mut bytes)?);
+            let is_sorted = indexes.tombstones.keys().next_back().is_none_or(|last| *last < name);
+            if !is_sorted || time <= indexes.floor || count > TOMBSTONES_MAX {
+                return None;
+            }
+            indexes.tombstones.insert(name, time);
+        }
         while !bytes.is_empty() {
             let name = take_text(&mut bytes).filter(|name| check_name(name).is_ok())?;
             let is_sorted = indexes.by_name.keys().next_back().is_none_or(|last| **last < *name);

@@ -20,11 +20,39 @@ fn concurrent_creations_survive_and_a_drop_outlasts_a_stale_copy() {
     assert_eq!(stale.iter().len(), 2);
 
     let mut current = stale.clone();
-    current.drop_if(|name| name == "b");
+    current.drop_if(|name| name == "b", 2);
     assert_eq!(merged(&stale, &current), current);
     // This node's clock is behind.
     current.create("b", &index(&["other"]), 1).unwrap();
     assert_eq!(merged(&stale, &current), current);
+}
+
+#[test]
+fn a_drop_spares_an_older_index_that_its_node_has_missed() {
+    let (mut here, mut there) = <(Indexes, Indexes)>::default();
+    here.create("a", &index(&["a"]), 5).unwrap();
+    there.create("b", &index(&["b"]), 7).unwrap();
+    there.drop_if(|_| true, 8);
+    assert!(merged(&here, &there).get("a").is_some());
+}
+
+#[test]
+fn a_drop_holds_after_its_tombstone_is_forgotten_and_the_bytes_fit_a_message() {
+    let (mut indexes, name) = (Indexes::default(), |number| format!("{number:064}"));
+    let fields = ["a", "b", "c"].map(|letter| letter.repeat(128));
+    let mut stale = Indexes::default();
+    for number in 0..40 {
+        indexes.create(&name(number), &index(&fields.each_ref().map(String::as_str)), 1).unwrap();
+        if number == 7 {
+            stale = indexes.clone();
+        }
+        indexes.drop_if(|it| (7..32).contains(&number) && *it != name(0), 1);
+        indexes.drop_if(|_| number == 31, 1);
+    }
+    assert_eq!((merged(&stale, &indexes), indexes.iter().len()), (indexes.clone(), 8));
+    let mut bytes = Vec::new();
+    indexes.encode(&mut bytes);
+    assert!((3900..4096).contains(&bytes.len()), "{}", bytes.len());
 }
 
 #[test]
@@ -38,18 +66,19 @@ fn only_the_exact_term_confirms_a_candidate() {
 proptest! {
     #[test]
     fn nodes_agree_once_they_have_exchanged_their_indexes(
-        steps in prop::collection::vec((0..3_usize, 0..3_usize, 0..12_u8, 0..20_u64), 0..60),
+        steps in prop::collection::vec((0..3_usize, 0..3_usize, 0..24_u8, 0..40_u64), 0..300),
     ) {
         let mut nodes: [Indexes; 3] = Default::default();
         for (node, other, name, now) in steps {
             match now % 4 {
-                0 => nodes[node].drop_if(|it| it == name.to_string()),
+                0 => nodes[node].drop_if(|it| it == name.to_string(), now),
                 1 => nodes[node] = merged(&nodes[node], &nodes[other]),
                 _ => _ = nodes[node].create(&name.to_string(), &index(&[["x", "y", "z"][other]]), now),
             }
         }
         prop_assert_eq!(merged(&nodes[0], &nodes[1]), merged(&nodes[1], &nodes[0]));
-        for (to, from) in [(0, 1), (1, 2), (2, 0)].repeat(6) {
+        // Each round either brings agreement, or removes one of the 24 indexes for good.
+        for (to, from) in [(0, 1), (1, 2), (2, 0)].repeat(50) {
             nodes[to] = merged(&nodes[to], &nodes[from]);
         }
         prop_assert!(nodes.iter().all(|node| *node == nodes[0]));

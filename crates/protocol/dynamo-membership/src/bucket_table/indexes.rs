@@ -62,9 +62,9 @@ impl BucketTable {
     }
 
     /// Drops the index with this name, or else all of the bucket's. Returns whether the table changed.
-    pub fn drop_indexes(&mut self, bucket: &Bucket, name: Option<&str>) -> bool {
+    pub fn drop_indexes(&mut self, bucket: &Bucket, name: Option<&str>, now: WallTime) -> bool {
         let mut indexes = self.indexes(bucket).cloned().unwrap_or_default();
-        indexes.drop_if(|other| name.is_none_or(|name| name == other));
+        indexes.drop_if(|other| name.is_none_or(|name| name == other), now.0);
         self.replace_indexes(bucket, indexes)
     }
 

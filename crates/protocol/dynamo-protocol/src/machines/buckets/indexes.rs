@@ -42,7 +42,8 @@ impl BucketsState {
     ) -> Result<(), Failure> {
         let Some(indexes) = self.table.indexes(bucket) else { return Ok(()) };
         let checked = values.try_for_each(|value| check_size(indexes.iter().map(|it| it.1), value));
-        checked.map_err(|error| invalid(Invalid::ValueTooLarge, format!("in {bucket}, {error}")))
+        let detail = |error| format!("in {bucket}, {error}; to store this value, drop the index");
+        checked.map_err(|error| invalid(Invalid::ValueTooLarge, detail(error)))
     }
 
     /// The entry that carries a bucket's indexes to another node, if the bucket has ever had any.
@@ -84,7 +85,7 @@ impl Buckets<'_> {
 
     /// Drops an index from the table, or all of a bucket's. Returns whether that has changed.
     pub(crate) fn drop_indexes(&mut self, bucket: &Bucket, name: Option<&str>) -> bool {
-        self.state.table.drop_indexes(bucket, name)
+        self.state.table.drop_indexes(bucket, name, self.base.now.wall)
     }
 
     /// Returns whether the table has changed, or `None` if it has no room.
