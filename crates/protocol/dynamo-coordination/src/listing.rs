@@ -26,7 +26,6 @@ mod range;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-use bytes::Bytes;
 use dynamo_messages::listing::SCANNED_PARTITIONS_MAX;
 use dynamo_messages::{BucketScanReply, ScannedKey};
 use dynamo_types::{
@@ -104,13 +103,6 @@ pub enum ListEffect {
         /// The key after which the next page begins, or `None` at the end of the bucket. It is the
         /// last of `keys`, unless the page is empty or is a range that ended early.
         next: Option<Key>,
-    },
-    /// A page of a secondary index is finished. It takes the place of [`Page`](Self::Page).
-    Rows {
-        /// The rows that any replica has sent, in the listing's order.
-        rows: Vec<Bytes>,
-        /// The row after which the next page begins, or `None` at the end of the range.
-        next: Option<Bytes>,
     },
     /// Tell the client that a partition has too few reachable replicas. Emitted at most once,
     /// instead of a page.

@@ -103,7 +103,7 @@ mod responder;
 mod session;
 mod sum_history;
 
-pub use config::AntiEntropyConfig;
+pub use config::{AntiEntropyConfig, LargeLeaves};
 pub use counters::AntiEntropyCounters;
 pub use event::{
     AntiEntropyEffect, AntiEntropyEvent, CatchUpEffect, LeafItem, PartitionState, Partitions,

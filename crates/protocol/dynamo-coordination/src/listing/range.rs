@@ -125,6 +125,7 @@ pub struct RangeList {
     ahead_bytes: usize,
     ahead_bytes_max: usize,
     found: Found,
+    next_row: Option<Bytes>,
     done: bool,
     effects: VecDeque<ListEffect>,
 }
@@ -188,6 +189,7 @@ impl RangeList {
             ahead_bytes: 0,
             ahead_bytes_max: AHEAD_BYTES_MAX,
             found,
+            next_row: None,
             done: false,
             effects: VecDeque::new(),
         };
@@ -204,6 +206,14 @@ impl RangeList {
         let mut range = self.range.clone();
         range.after = self.frontier_bytes().map(key_of).or(range.after);
         range
+    }
+
+    /// The page of a secondary index, once an empty [`ListEffect::Page`] has announced it: the rows that any replica
+    /// has sent, in the listing's order, and the row after which the next page begins, unless the range has ended.
+    #[must_use]
+    pub fn into_rows(self) -> (Vec<Bytes>, Option<Bytes>) {
+        let Found::Rows(rows) = self.found else { return (Vec::new(), None) };
+        (rows, self.next_row)
     }
 
     /// The rows of a range that lie beyond the frontier.
@@ -530,10 +540,14 @@ impl RangeList {
 
     fn finish(&mut self, next: Option<Bytes>) {
         self.done = true;
-        self.effects.push_back(match &mut self.found {
-            Found::Keys(keys) => ListEffect::Page { keys: take(keys), next: next.map(key_of) },
-            Found::Rows(rows) => ListEffect::Rows { rows: take(rows), next },
-        });
+        let (keys, next) = match &mut self.found {
+            Found::Keys(keys) => (take(keys), next.map(key_of)),
+            Found::Rows(_) => {
+                self.next_row = next;
+                (Vec::new(), None)
+            }
+        };
+        self.effects.push_back(ListEffect::Page { keys, next });
     }
 }
 

@@ -32,12 +32,6 @@ pub struct AntiEntropyConfig {
     /// Leaves that the initiator reads or compares at once. Several sessions share this number.
     /// Each leaf takes some 130 KiB on either side; more leaves hide more round trips.
     pub leaves_max: usize,
-    /// See [`FindingConfig::leaf_items_max`].
-    pub leaf_items_max: usize,
-    /// The rows that sessions with one peer may read per interval, on average, in a partition's large
-    /// leaves while those keep changing. A scan reads each differing part twice, so the default scans
-    /// 1,000 keys a second, like the scrub.
-    pub hot_rows_per_interval: u64,
 }
 
 impl AntiEntropyConfig {
@@ -52,13 +46,28 @@ impl AntiEntropyConfig {
             retry: Duration::from_secs(1),
             sessions_max: 32,
             leaves_max: 32,
-            leaf_items_max: LEAF_ITEMS_MAX,
-            hot_rows_per_interval: 20_000,
         }
     }
 
     pub(super) fn finding(&self) -> FindingConfig {
-        let Self { pause, leaves_max: leaves_at_once, leaf_items_max, .. } = *self;
-        FindingConfig { pause, leaves_at_once, leaf_items_max, may_split: false }
+        FindingConfig { pause: self.pause, leaves_at_once: self.leaves_max }
+    }
+}
+
+/// How a node treats the leaves that hold far more than their share, as those of a key group do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LargeLeaves {
+    /// A leaf with more records is not compared as a whole. At most [`LEAF_ITEMS_MAX`].
+    pub items_max: usize,
+    /// The rows that sessions with one peer may read per interval, on average, in a partition's large
+    /// leaves while those keep changing. A scan reads each differing part twice, so the default scans
+    /// 1,000 keys a second, like the scrub.
+    pub hot_rows_per_interval: u64,
+}
+
+impl Default for LargeLeaves {
+    fn default() -> Self {
+        Self { items_max: LEAF_ITEMS_MAX, hot_rows_per_interval: 20_000 }
     }
 }

@@ -176,7 +176,7 @@ pub enum AntiEntropyEvent {
         /// The id from the effect.
         read: ReadId,
         /// All records of the leaf, as they are now. The read may stop once it has found more than
-        /// [`leaf_items_max`](super::AntiEntropyConfig::leaf_items_max).
+        /// [`items_max`](super::LargeLeaves::items_max).
         items: Vec<LeafItem>,
     },
     /// [`AntiEntropyEffect::ReadLeaf`] failed: the leaf cannot be read, or only in part.

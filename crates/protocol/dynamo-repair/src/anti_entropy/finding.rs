@@ -26,20 +26,11 @@ pub struct FindingConfig {
     /// Leaves that the initiator reads or compares at once. A responder allows twice its own
     /// number.
     pub leaves_at_once: usize,
-    /// A leaf with more records is not compared as a whole. At most [`LEAF_ITEMS_MAX`].
-    pub leaf_items_max: usize,
-    /// Whether the initiator may compare a large leaf in parts, which the responder's release must know.
-    pub may_split: bool,
 }
 
 impl Default for FindingConfig {
     fn default() -> Self {
-        Self {
-            pause: Duration::from_secs(2),
-            leaves_at_once: 32,
-            leaf_items_max: LEAF_ITEMS_MAX,
-            may_split: false,
-        }
+        Self { pause: Duration::from_secs(2), leaves_at_once: 32 }
     }
 }
 
@@ -93,7 +84,7 @@ pub enum Event<M> {
     Leaf {
         /// The leaf.
         leaf: NodePath,
-        /// All its records, or any more than [`FindingConfig::leaf_items_max`] of them.
+        /// All its records, or any more than [`items_max`](super::LargeLeaves::items_max) of them.
         items: Vec<LeafItem>,
     },
     /// [`Effect::NeedLeaf`] failed: the leaf cannot be read.
@@ -178,10 +169,6 @@ pub struct Outcome {
     pub lists: u32,
     /// Leaves that could not be compared.
     pub unresolved: u32,
-    /// Leaves and parts that were split.
-    pub splits: u32,
-    /// Leaves that were left to a later session, because they keep changing.
-    pub postponed: u32,
     /// Items found in one side's set only. A record that differs on both sides counts twice.
     pub found: u64,
     /// How many of these no longer differed after the pause.

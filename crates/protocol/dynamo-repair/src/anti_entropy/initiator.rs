@@ -11,7 +11,8 @@ use dynamo_types::{Instant, ObjectName};
 
 use super::event::LeafItem;
 use super::finding::{
-    Effect, Event, FindingConfig, NameKey, Outcome, ScannedLeaf, Snapshot, differing,
+    Effect, Event, FindingConfig, LEAF_ITEMS_MAX, NameKey, Outcome, ScannedLeaf, Snapshot,
+    differing,
 };
 use super::large_leaves::{CostlyLeaves, EqualParts};
 use super::leaf_solver::{LeafSolver, Step};
@@ -58,6 +59,11 @@ pub struct Initiator {
     /// Parts of split leaves, then leaves that were deferred or had too many differences to wait.
     again: VecDeque<NodePath>,
     equal_parts: EqualParts,
+    leaf_items_max: usize,
+    may_split: bool,
+    splits: u32,
+    /// Leaves that were left to a later session, because they keep changing.
+    pub(super) postponed: u32,
     /// Leaves that are being read, compared or settled; at most `leaves_at_once`.
     leaves: BTreeMap<NodePath, Leaf>,
     /// Solved leaves in the order in which their pauses end.
@@ -144,6 +150,10 @@ impl Initiator {
             begun: 0,
             again: VecDeque::new(),
             equal_parts: EqualParts::default(),
+            leaf_items_max: LEAF_ITEMS_MAX,
+            may_split: false,
+            splits: 0,
+            postponed: 0,
             leaves: BTreeMap::new(),
             pausing: VecDeque::new(),
             pausing_items: 0,
@@ -158,6 +168,22 @@ impl Initiator {
         initiator
     }
 
+    /// Sets the [most records](super::LargeLeaves::items_max) of a leaf that is compared as a whole.
+    pub fn limit_leaves(&mut self, items_max: usize) {
+        self.leaf_items_max = items_max;
+    }
+
+    /// Lets it compare a large leaf in parts, which the responder's release must know.
+    pub fn allow_splits(&mut self) {
+        self.may_split = true;
+    }
+
+    /// How many leaves and parts it has split.
+    #[must_use]
+    pub fn splits(&self) -> u32 {
+        self.splits
+    }
+
     /// Takes in an event.
     pub fn handle(&mut self, now: Instant, event: Event<Answer>) {
         if self.is_done {
@@ -169,7 +195,7 @@ impl Initiator {
                 self.handle_answer(now, answer);
             }
             // Such a read may have stopped early, so it cannot settle a leaf that has grown either.
-            Event::Leaf { leaf, items } if items.len() > self.config.leaf_items_max => {
+            Event::Leaf { leaf, items } if items.len() > self.leaf_items_max => {
                 self.split_or_give_up(leaf);
             }
             Event::Leaf { leaf, items } => self.handle_leaf(now, leaf, &items),
@@ -208,7 +234,7 @@ impl Initiator {
         let changing = leaves.extract_if(.., |leaf| {
             resting.contains(*leaf) && present.sum(*leaf) != self.mine.tree.sum(*leaf)
         });
-        self.outcome.postponed += u32::try_from(changing.count()).expect("at most 65,536 leaves");
+        self.postponed += u32::try_from(changing.count()).expect("at most 65,536 leaves");
     }
 
     /// How many leaves differed at the opening.
@@ -470,11 +496,10 @@ impl Initiator {
     /// Queues the parts of a leaf, and returns whether that was possible. They go to the front, which
     /// keeps the queue short.
     fn split(&mut self, leaf: NodePath) -> bool {
-        let may_split = self.config.may_split
-            && leaf.depth() < NodePath::PART_DEPTH_MAX
-            && self.outcome.splits < SPLITS_MAX;
+        let may_split =
+            self.may_split && leaf.depth() < NodePath::PART_DEPTH_MAX && self.splits < SPLITS_MAX;
         if may_split {
-            self.outcome.splits += 1;
+            self.splits += 1;
             leaf.parts().rev().for_each(|part| self.again.push_front(part));
         }
         may_split
@@ -532,7 +557,7 @@ impl Initiator {
         }
         if !self.is_waiting() && self.pausing.is_empty() && self.again.is_empty() {
             self.ask(Question::Close);
-            self.outcome.complete = self.outcome.unresolved == 0 && self.outcome.postponed == 0;
+            self.outcome.complete = self.outcome.unresolved == 0 && self.postponed == 0;
             self.end(Effect::Ended(self.outcome));
         }
     }

@@ -8,7 +8,6 @@ use core::time::Duration;
 
 use dynamo_merkle::{NodePath, Sum};
 
-use super::config::AntiEntropyConfig;
 use super::event::PartitionState;
 
 /// The longest rest, in intervals: ten minutes by default. The partition is not verified meanwhile, which
@@ -80,18 +79,18 @@ impl ScanCost {
     /// separately, so leaves of the usual size cause no rest, however many were scanned.
     pub(super) fn rest(
         &self,
-        config: &AntiEntropyConfig,
+        (rows_per_interval, interval): (u64, Duration),
         copy: PartitionState<'_>,
     ) -> (Duration, CostlyLeaves) {
         let weight = (copy.bytes / copy.records.max(1)).max(ROW_BYTES);
-        let per_interval = config.hot_rows_per_interval.max(1).saturating_mul(ROW_BYTES);
+        let per_interval = rows_per_interval.max(1).saturating_mul(ROW_BYTES);
         let (mut intervals, mut leaves) = (0_u64, CostlyLeaves::default());
         for (leaf, rows) in &self.rows {
             let earned = rows.saturating_mul(weight) / per_interval;
             intervals = intervals.saturating_add(earned).min(REST_INTERVALS_MAX);
             leaves.0 |= if earned > 0 { CostlyLeaves::bits(*leaf) } else { 0 };
         }
-        (config.interval.saturating_mul(u32::try_from(intervals).expect("at most 60")), leaves)
+        (interval.saturating_mul(u32::try_from(intervals).expect("at most 60")), leaves)
     }
 }
 

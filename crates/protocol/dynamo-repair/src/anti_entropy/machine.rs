@@ -17,7 +17,7 @@ use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, Position};
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-use super::config::AntiEntropyConfig;
+use super::config::{AntiEntropyConfig, LargeLeaves};
 use super::counters::AntiEntropyCounters;
 use super::event::{
     AntiEntropyEffect, AntiEntropyEvent, CatchUpEffect, PartitionState, Partitions, ReadId,
@@ -42,6 +42,7 @@ const LEAVES_ANSWERED_MAX: usize = 256;
 #[derive(Debug)]
 pub struct AntiEntropy {
     config: AntiEntropyConfig,
+    large_leaves: LargeLeaves,
     rng: Xoshiro256PlusPlus,
     peers: Peers,
     /// The peers that fill an incomplete copy if they can.
@@ -98,6 +99,7 @@ impl AntiEntropy {
         Self {
             config,
             rng: Xoshiro256PlusPlus::seed_from_u64(seed ^ config.node.0.rotate_left(32)),
+            large_leaves: LargeLeaves::default(),
             peers: Peers::default(),
             preferred_sources: BTreeSet::new(),
             abilities: BTreeMap::new(),
@@ -115,6 +117,11 @@ impl AntiEntropy {
             catch_up_effects: VecDeque::new(),
             handover_differences: Vec::new(),
         }
+    }
+
+    /// Changes how later sessions treat large leaves.
+    pub fn set_large_leaves(&mut self, large_leaves: LargeLeaves) {
+        self.large_leaves = large_leaves;
     }
 
     /// Takes in an event.

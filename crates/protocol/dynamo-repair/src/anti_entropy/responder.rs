@@ -42,6 +42,7 @@ pub struct Responder {
     /// The number of items in `solved`; at most `WANTED_MAX`.
     wanted: usize,
     equal_parts: EqualParts,
+    leaf_items_max: usize,
     outcome: Outcome,
     is_done: bool,
     effects: VecDeque<Effect<Answer>>,
@@ -99,6 +100,7 @@ impl Responder {
             solved: BTreeMap::new(),
             wanted: 0,
             equal_parts: EqualParts::default(),
+            leaf_items_max: LEAF_ITEMS_MAX,
             outcome: Outcome::default(),
             is_done: false,
             effects: VecDeque::new(),
@@ -123,6 +125,11 @@ impl Responder {
         }
         responder.outcome.traffic.count(Question::Open(opening).cost());
         responder
+    }
+
+    /// Sets the [most records](super::LargeLeaves::items_max) of a leaf that is compared as a whole.
+    pub fn limit_leaves(&mut self, items_max: usize) {
+        self.leaf_items_max = items_max;
     }
 
     /// Takes in an event.
@@ -302,9 +309,7 @@ impl Responder {
         match self.leaves.remove(&leaf) {
             // Such a read may have stopped early. The leaf does not count as unresolved here: the
             // initiator either compares its parts, or reports that it has left something out.
-            Some(Leaf::Reading(_) | Leaf::Settling(_))
-                if items.len() > self.config.leaf_items_max =>
-            {
+            Some(Leaf::Reading(_) | Leaf::Settling(_)) if items.len() > self.leaf_items_max => {
                 self.forget(leaf);
                 self.answer(Answer::Unable { leaf, why: Unable::TooLarge });
             }

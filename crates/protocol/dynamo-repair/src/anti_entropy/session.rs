@@ -169,14 +169,32 @@ impl Session {
         let any_left = mine.snapshot.sides.any_left();
         let pause = if any_left { Duration::ZERO } else { config.pause };
         let role = |mine| {
-            let finding = FindingConfig { pause, leaves_at_once, may_split, ..config.finding() };
+            let finding = FindingConfig { pause, leaves_at_once };
             let mut initiator = Initiator::new(finding, key.session, mine);
+            if may_split {
+                initiator.allow_splits();
+            }
             if may_catch_up && !any_left {
                 initiator.defer_leaves();
             }
             Role::Initiator(initiator)
         };
         Self::new(now, config, key, mine, role)
+    }
+
+    pub(super) fn limit_leaves(&mut self, items_max: usize) {
+        match &mut self.role {
+            Role::Initiator(initiator) => initiator.limit_leaves(items_max),
+            Role::Responder(responder) => responder.limit_leaves(items_max),
+        }
+    }
+
+    /// How many leaves this side has split, and how many it has postponed.
+    pub(super) fn large_leaves(&self) -> (u32, u32) {
+        match &self.role {
+            Role::Initiator(initiator) => (initiator.splits(), initiator.postponed),
+            Role::Responder(_) => (0, 0),
+        }
     }
 
     /// Answers a session that a peer opens.

@@ -15,7 +15,7 @@ use dynamo_types::{Instant, PartitionId};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
-use crate::two_replicas::{Replica, Report, compare, item, q};
+use crate::two_replicas::{Replica, Report, compare, compare_in_parts, item, q};
 
 fn replica(depth: u8, records: impl IntoIterator<Item = (u32, u32)>) -> Replica {
     let mut replica = Replica::new(depth);
@@ -29,8 +29,8 @@ fn undisturbed(here: &mut Replica, there: &mut Replica) -> Report {
     compare(here, there, FindingConfig::default(), 7, |_, _, _, _| {})
 }
 
-fn splitting(leaf_items_max: usize) -> FindingConfig {
-    FindingConfig { leaf_items_max, may_split: true, ..FindingConfig::default() }
+fn splitting(leaf_items_max: usize) -> (FindingConfig, Option<usize>) {
+    (FindingConfig::default(), Some(leaf_items_max))
 }
 
 /// The differences that a session should find, determined record by record.
@@ -127,7 +127,7 @@ proptest! {
         leaf_items_max in prop_oneof![Just(LEAF_ITEMS_MAX), 2..40usize],
     ) {
         let (mut here, mut there) = (replica(depths.0, ours), replica(depths.1, theirs));
-        let report = compare(&mut here, &mut there, splitting(leaf_items_max), seed, |_, _, _, _| {});
+        let report = compare_in_parts(&mut here, &mut there, splitting(leaf_items_max), seed, |_, _, _, _| {});
         prop_assert_eq!(sorted(report.here), truly_differing(&here, &there));
         prop_assert_eq!(sorted(report.there), truly_differing(&there, &here));
         prop_assert_eq!(report.agreed, [0, 0]);
@@ -255,16 +255,17 @@ fn a_tree_that_drifted_from_its_records_is_noticed_by_both_sides() {
     there.tree.add_to_leaf(leaf, Sum(1));
     let report = undisturbed(&mut here, &mut there);
     assert_eq!((report.here.len(), report.there.len(), report.agreed), (0, 0, [1, 1]));
-    let report = compare(&mut here, &mut there, splitting(2), 7, |_, _, _, _| {});
-    assert!(report.outcome().splits > 1);
+    let report = compare_in_parts(&mut here, &mut there, splitting(2), 7, |_, _, _, _| {});
+    assert!(report.splits > 1);
     assert_eq!(report.agreed, [1, 1], "the parts add up to one leaf");
 }
 
 #[test]
 fn a_leaf_with_very_many_differences_is_split_instead_of_being_read_for_each_thousand() {
     let (mut here, mut there) = (Replica::new(0), replica(0, (0..5000).map(|n| (n, 1))));
-    let report = compare(&mut here, &mut there, splitting(LEAF_ITEMS_MAX), 7, |_, _, _, _| {});
-    assert_eq!((report.here.len(), report.outcome().splits), (5000, 1));
+    let report =
+        compare_in_parts(&mut here, &mut there, splitting(LEAF_ITEMS_MAX), 7, |_, _, _, _| {});
+    assert_eq!((report.here.len(), report.splits), (5000, 1));
     assert!(report.outcomes.iter().all(|outcome| outcome.unwrap().complete));
 }
 
@@ -272,12 +273,13 @@ fn a_leaf_with_very_many_differences_is_split_instead_of_being_read_for_each_tho
 fn a_leaf_that_outgrows_its_bound_during_the_pause_is_split() {
     for grown_side in [0, 1] {
         let (mut here, mut there) = (replica(0, [(1, 1), (2, 1)]), replica(0, [(1, 1), (3, 1)]));
-        let report = compare(&mut here, &mut there, splitting(2), 7, |now, here, there, _| {
-            if now >= Instant(2_600_000_000) {
-                [here, there][grown_side].put(4, 1);
-            }
-        });
-        assert!(report.outcome().splits > 0 && report.outcome().complete);
+        let report =
+            compare_in_parts(&mut here, &mut there, splitting(2), 7, |now, here, there, _| {
+                if now >= Instant(2_600_000_000) {
+                    [here, there][grown_side].put(4, 1);
+                }
+            });
+        assert!(report.splits > 0 && report.outcome().complete);
         assert_eq!(sorted(report.here), truly_differing(&here, &there), "side {grown_side}");
     }
 }

@@ -12,8 +12,8 @@ use std::time::Duration;
 use dynamo_merkle::{NodePath, Sum};
 use dynamo_messages::{KnownBy, RepairMessage};
 use dynamo_repair::anti_entropy::{
-    AntiEntropy, AntiEntropyConfig, AntiEntropyCounters, AntiEntropyEvent, NameKey, PartitionState,
-    Partitions, RecentKeys,
+    AntiEntropy, AntiEntropyConfig, AntiEntropyCounters, AntiEntropyEvent, LargeLeaves, NameKey,
+    PartitionState, Partitions, RecentKeys,
 };
 use dynamo_types::{
     ActorId, Bucket, CheckpointName, Instant, Key, NodeId, ObjectName, PartitionCount, PartitionId,
@@ -130,8 +130,7 @@ pub(crate) struct Pair {
     pub(crate) pages: usize,
     catches_up: bool,
     splits: bool,
-    /// The settings of both machines, except for the node.
-    config: AntiEntropyConfig,
+    large_leaves: LargeLeaves,
     is_connected: bool,
     rng: Xoshiro256PlusPlus,
     queue: BTreeMap<(Instant, u64), (usize, Pending)>,
@@ -156,8 +155,8 @@ pub(crate) fn q() -> PartitionCount {
     PartitionCount::new(4).expect("a power of two")
 }
 
-fn machine(config: AntiEntropyConfig, side: usize, seed: u64) -> AntiEntropy {
-    AntiEntropy::new(AntiEntropyConfig { node: NodeId(side as u64), ..config }, seed)
+fn machine(side: usize, seed: u64) -> AntiEntropy {
+    AntiEntropy::new(AntiEntropyConfig::new(NodeId(side as u64)), seed)
 }
 
 impl Pair {
@@ -172,10 +171,9 @@ impl Pair {
         });
         let items = (0..).map(|number| item(number, 0).1);
         let items = items.filter(|item| partitions.contains(&q().partition_of(item.position)));
-        let config = AntiEntropyConfig::new(NodeId(0));
         let mut pair = Self {
             now: Instant::ZERO + SECOND,
-            machines: [0, 1].map(|side| machine(config, side, rng.next_u64())),
+            machines: [0, 1].map(|side| machine(side, rng.next_u64())),
             members,
             names: items.map(|item| item.name).take(keys).collect(),
             partitions,
@@ -186,7 +184,7 @@ impl Pair {
             pages: 0,
             catches_up: false,
             splits: false,
-            config,
+            large_leaves: LargeLeaves::default(),
             is_connected: false,
             rng,
             queue: BTreeMap::new(),
@@ -221,7 +219,8 @@ impl Pair {
             |group: &usize| q().partition_of(Position::of_object(&name(*group, 0))).0 == 0;
         let group = (0..100).find(is_first).unwrap();
         self.names = (0..self.names.len()).map(|key| name(group, key)).collect();
-        self.config = AntiEntropyConfig { leaf_items_max, hot_rows_per_interval, ..self.config };
+        self.large_leaves.items_max = leaf_items_max;
+        self.large_leaves.hot_rows_per_interval = hot_rows_per_interval;
         (0..2).for_each(|side| self.restart(side));
     }
 
@@ -267,7 +266,8 @@ impl Pair {
     pub(crate) fn restart(&mut self, side: usize) {
         self.disconnect();
         self.queue.retain(|_, (to, pending)| *to != side || matches!(pending, Pending::Message(_)));
-        self.machines[side] = machine(self.config, side, self.rng.next_u64());
+        self.machines[side] = machine(side, self.rng.next_u64());
+        self.machines[side].set_large_leaves(self.large_leaves);
         self.connect();
     }
 

@@ -98,6 +98,7 @@ pub(crate) struct Report {
     pub(crate) agreed: [u32; 2],
     /// The outcomes of the initiator and the responder.
     pub(crate) outcomes: [Option<Outcome>; 2],
+    pub(crate) splits: u32,
     /// How long the initiator took.
     pub(crate) took: Duration,
 }
@@ -125,6 +126,17 @@ pub(crate) fn compare(
     there: &mut Replica,
     config: FindingConfig,
     seed: u64,
+    at: impl FnMut(Instant, &mut Replica, &mut Replica, Option<&mut Answer>),
+) -> Report {
+    compare_in_parts(here, there, (config, None), seed, at)
+}
+
+/// Like [`compare`]. With a limit, the initiator splits the leaves that have more records.
+pub(crate) fn compare_in_parts(
+    here: &mut Replica,
+    there: &mut Replica,
+    (config, leaf_items_max): (FindingConfig, Option<usize>),
+    seed: u64,
     mut at: impl FnMut(Instant, &mut Replica, &mut Replica, Option<&mut Answer>),
 ) -> Report {
     let mut report = Report::default();
@@ -133,6 +145,10 @@ pub(crate) fn compare(
     let mut sent = 0;
     let session = SessionId(seed);
     let mut initiator = Initiator::new(config, session, here.snapshot());
+    if let Some(limit) = leaf_items_max {
+        initiator.limit_leaves(limit);
+        initiator.allow_splits();
+    }
     let mut responder: Option<Responder> = None;
     loop {
         at(now, here, there, None);
@@ -150,6 +166,7 @@ pub(crate) fn compare(
                 Effect::Agreed { .. } | Effect::Ended(_) => {
                     report.took = now.saturating_since(Instant::ZERO);
                     report.outcomes[0] = Some(initiator.outcome());
+                    report.splits = initiator.splits();
                 }
             }
         }
@@ -183,7 +200,13 @@ pub(crate) fn compare(
             let (_, message) = network.pop_first().expect("it is due");
             match (message, &mut responder) {
                 (Message::Question(Question::Open(opening)), None) => {
-                    responder = Some(Responder::new(config, session, there.snapshot(), opening));
+                    let new = responder.insert(Responder::new(
+                        config,
+                        session,
+                        there.snapshot(),
+                        opening,
+                    ));
+                    leaf_items_max.into_iter().for_each(|limit| new.limit_leaves(limit));
                 }
                 (Message::Question(question), Some(responder)) => {
                     responder.handle(Event::Received(question));

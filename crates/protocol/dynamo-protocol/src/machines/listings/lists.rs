@@ -361,7 +361,6 @@ impl Listings<'_> {
     /// Carries out a listing's effects, and keeps the listing while it waits for answers.
     fn drive_list(&mut self, id: OperationId, mut list: Box<ListOperation>) {
         let now = self.base.now.monotonic;
-        let mut found = (Vec::new(), None);
         let outcome = loop {
             match list.machine.poll_effect() {
                 None => {
@@ -388,10 +387,6 @@ impl Listings<'_> {
                     list.questions.insert(operation, open);
                 }
                 Some(ListEffect::Page { keys, next }) => break Ok((keys, next)),
-                Some(ListEffect::Rows { rows, next }) => {
-                    found = (rows, next);
-                    break Ok(Default::default());
-                }
                 Some(ListEffect::Failed { reached, needed }) => {
                     break Err(Failure::NotEnoughReplicas { reached, needed });
                 }
@@ -424,8 +419,11 @@ impl Listings<'_> {
                 self.base.reply(client, range_page(outcome, is_index_missing));
             }
             ListPurpose::AnswerQuery(client, rows) => {
+                let AnyList::Range(range) = list.machine else {
+                    unreachable!("a query is a range")
+                };
                 let reply = match outcome {
-                    Ok(_) => rows.page(found.0, found.1),
+                    Ok(_) => rows.page(range.into_rows()),
                     Err(_) if is_index_missing => queries::still_building(),
                     Err(failure) => Reply::Failed(failure),
                 };

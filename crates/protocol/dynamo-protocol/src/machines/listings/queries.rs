@@ -25,7 +25,7 @@ pub(crate) struct Rows {
 }
 
 impl Rows {
-    pub(super) fn page(self, rows: Vec<Bytes>, next: Option<Bytes>) -> Reply {
+    pub(super) fn page(self, (rows, next): (Vec<Bytes>, Option<Bytes>)) -> Reply {
         Reply::Candidates(Candidates::new(self.fields, self.id, rows, next))
     }
 }

@@ -238,6 +238,7 @@ impl AntiEntropy {
     }
 
     fn add(&mut self, key: SessionKey, cause: Cause, mut session: Session) {
+        session.limit_leaves(self.large_leaves.items_max);
         session.cause = cause;
         self.peers.session_began(session.partition, key);
         self.sessions.insert(key, session);

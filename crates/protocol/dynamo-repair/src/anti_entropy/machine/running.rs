@@ -202,10 +202,11 @@ impl AntiEntropy {
         let outcome = session.outcome();
         self.counters.leaves += u64::from(outcome.leaves);
         self.counters.leaves_unresolved += u64::from(outcome.unresolved);
-        self.counters.leaves_split += u64::from(outcome.splits);
-        self.counters.leaves_postponed += u64::from(outcome.postponed);
-        let rest =
-            local.partitions.state(partition).map(|it| session.scan_cost.rest(&self.config, it));
+        let (splits, postponed) = session.large_leaves();
+        self.counters.leaves_split += u64::from(splits);
+        self.counters.leaves_postponed += u64::from(postponed);
+        let pace = (self.large_leaves.hot_rows_per_interval, self.config.interval);
+        let rest = local.partitions.state(partition).map(|it| session.scan_cost.rest(pace, it));
         if let Some((rest, leaves)) = rest.filter(|(rest, _)| !rest.is_zero()) {
             let is_complete = matches!(ending, Ending::Complete(_));
             self.peers.rest(

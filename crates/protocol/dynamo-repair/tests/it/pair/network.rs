@@ -90,7 +90,7 @@ impl Pair {
                 AntiEntropyEffect::ReadLeaf { read, partition, leaf } => {
                     self.scans += 1;
                     let mut items = self.copy(side, partition).items(leaf);
-                    items.truncate(self.config.leaf_items_max + 1);
+                    items.truncate(self.large_leaves.items_max + 1);
                     Pending::Read(AntiEntropyEvent::LeafRead { read, items })
                 }
                 AntiEntropyEffect::ReadRecord { read, .. } if fails => {
