@@ -415,3 +415,10 @@ fn seed_304533_a_page_does_not_list_a_key_whose_tombstone_was_collected_meanwhil
 fn seed_409138_a_delayed_attempt_is_late_although_a_clock_has_jumped_ahead() {
     assert_passes(SeedOptions::of_seed(409_138, STORM));
 }
+
+/// The worker parsed the values of one job at a time, so the queue of a hot indexed key outlasted the healing.
+#[test]
+fn seeds_5296193_and_5296424_a_hot_indexed_key_works_off_its_queue() {
+    assert_passes(SeedOptions::of_seed(5_296_193, STORM));
+    assert_passes(SeedOptions::of_seed(5_296_424, STORM));
+}

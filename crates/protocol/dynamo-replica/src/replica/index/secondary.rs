@@ -33,6 +33,10 @@ use crate::rows::{self, Head, IndexBuild, IndexId, IndexOrder};
 const LOADING_BYTES_MAX: u32 = 4 << 20;
 const RECORD_BYTES_MIN: u32 = LOADING_BYTES_MAX / 32;
 
+/// A failed step pauses all index work. So that a stuck build cannot slow the other builds and the purge, they
+/// get this many steps between two of its attempts.
+const STEPS_AFTER_FAILURE: u8 = u8::MAX;
+
 /// All secondary indexes that are defined or have a marker.
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Secondaries {
@@ -48,6 +52,8 @@ struct Secondary {
     state: State,
     /// Changes whenever the index starts over, so that a scan or a step notices.
     generation: u64,
+    /// How many more steps the build leaves to other work, because its last page has not succeeded.
+    sits_out: u8,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,7 +85,7 @@ impl Secondaries {
         let found = recovered.meta.iter().filter_map(|(key, value)| {
             let marker = value.as_ref().and_then(decode_marker);
             let (fields, state) = marker.map_or((None, State::Dropping), |it| (Some(it.0), it.1));
-            let index = Secondary { fields, is_defined: false, state, generation: 0 };
+            let index = Secondary { fields, is_defined: false, state, generation: 0, sits_out: 0 };
             Some((IndexId::parse_marker_key(key)?, index))
         });
         Self { all: found.collect(), last_generation: 0 }
@@ -185,7 +191,13 @@ impl Replica {
             let index = all.entry(IndexId::of(bucket, fields)).or_insert_with(|| {
                 *last_generation += 1;
                 let generation = *last_generation;
-                Secondary { fields: None, is_defined: true, state: State::Starting, generation }
+                Secondary {
+                    fields: None,
+                    is_defined: true,
+                    state: State::Starting,
+                    generation,
+                    sits_out: 0,
+                }
             });
             (index.fields, index.is_defined) = (Some(fields.clone()), true);
         }
@@ -249,15 +261,20 @@ impl Replica {
     /// Begins the next page of a build, if there is one. The indexes take turns, so a small bucket does not wait
     /// for a large one. The index of names must be complete.
     pub(super) fn begin_secondary_page(&mut self) -> Option<IndexPage> {
-        let building = self.index.secondaries.all.iter().filter_map(|(id, it)| match &it.state {
-            State::Building(before) => Some((id, it, before)),
+        let all = &mut self.index.secondaries.all;
+        all.values_mut().for_each(|index| index.sits_out = index.sits_out.saturating_sub(1));
+        let mut building = Vec::from_iter(all.iter_mut().filter_map(|(id, it)| match &it.state {
+            State::Building(before) => Some((id, before.clone(), it)),
             State::Starting | State::Complete | State::Dropping => None,
-        });
-        let building = Vec::from_iter(building);
-        let (id, index, before) =
-            building[(self.index.step_number as usize).checked_rem(building.len())?];
+        }));
+        if self.index.purge.is_some() || building.iter().any(|(.., it)| it.sits_out == 0) {
+            building.retain(|(.., it)| it.sits_out == 0);
+        }
+        let turn = (self.index.step_number as usize).checked_rem(building.len())?;
+        let (id, before, index) = building.swap_remove(turn);
+        index.sits_out = STEPS_AFTER_FAILURE;
         let (first, end) = index_range(&id.bucket, Position(0), None);
-        let range = (first.max(before.clone()), end);
+        let range = (first.max(before), end);
         self.index.step = Some(Step::Secondary(SecondaryStep::new(id, index, None)));
         self.index.step_number += 1;
         Some(IndexPage { step: self.index.step_number, column: Column::Meta, range })
@@ -348,7 +365,7 @@ impl Replica {
             return;
         };
         match step.next {
-            Some(state) => index.state = state,
+            Some(state) => (index.state, index.sits_out) = (state, 0),
             // The definition has returned meanwhile, and the next step starts the index.
             None if index.is_defined => {}
             None => _ = all.remove(&step.id),

@@ -26,6 +26,12 @@ use crate::replica::{Job, Overflow, Place, Replica, SlotKey, Waiter};
 /// What a row costs in the steps of the schedule, of about 15 ns each.
 const ROW_STEPS: usize = 60;
 
+/// One task of the worker serves several jobs, or a hot key could never work off its queue. It takes no further job
+/// after this many steps: about 15 ms, or 26 MiB of terms.
+const TASK_STEPS_MAX: usize = 1 << 20;
+/// The values of a task are compared with each other.
+const TASK_JOBS_MAX: usize = 64;
+
 /// The terms of one value in each index of its bucket.
 type Terms = Vec<Result<BTreeSet<Term>, TooLarge>>;
 
@@ -34,6 +40,17 @@ type Terms = Vec<Result<BTreeSet<Term>, TooLarge>>;
 pub(in crate::replica) struct Parsed {
     definitions: Vec<Definition>,
     values: Vec<(Bytes, Terms)>,
+    /// How many of the slot's first jobs bring no other values.
+    pub(in crate::replica) jobs: usize,
+}
+
+impl Parsed {
+    /// Returns whether the value is new. Repairs and retries bring the same value many times.
+    fn add(&mut self, value: &Bytes) -> bool {
+        let is_new = self.values.iter().all(|(known, _)| known != value);
+        self.values.extend(is_new.then(|| (value.clone(), Terms::new())));
+        is_new
+    }
 }
 
 impl Computation for Parsed {
@@ -97,11 +114,17 @@ impl Replica {
             return Some(jobs);
         }
         if self.schedule.overflow(&trial, waiter.clone()) == Overflow::Delegates {
-            let values = values_of(held.siblings()).chain(queue.iter().take(1).flat_map(values_in));
-            let parsed = Parsed {
-                definitions: definitions().cloned().collect(),
-                values: values.map(|value| (value.clone(), Terms::new())).collect(),
-            };
+            let definitions = definitions().cloned().collect();
+            let mut parsed = Parsed { definitions, values: Vec::new(), jobs: 0 };
+            values_of(held.siblings()).for_each(|value| _ = parsed.add(value));
+            let mut added_steps = 0;
+            for job in queue {
+                if added_steps >= TASK_STEPS_MAX || parsed.jobs == TASK_JOBS_MAX {
+                    break;
+                }
+                added_steps += values_in(job).filter(|it| parsed.add(it)).map(steps).sum::<usize>();
+                parsed.jobs += 1;
+            }
             let task = Task {
                 key: (key.position, key.name.clone()),
                 record: Record::new(),

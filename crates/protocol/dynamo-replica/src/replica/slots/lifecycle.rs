@@ -281,8 +281,8 @@ impl Replica {
         counters: &mut Counters,
     ) -> Option<(RowContent, TurnResult)> {
         let before = &held.stored.record;
-        let jobs = match parsed {
-            Some(_) => queue.len().min(1),
+        let jobs = match &parsed {
+            Some(parsed) => queue.len().min(parsed.jobs),
             None => self.schedule_parsing(now.monotonic, key, before, queue)?,
         };
         let mut later = queue.split_off(jobs);
