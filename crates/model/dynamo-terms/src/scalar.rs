@@ -144,7 +144,13 @@ impl From<&str> for Scalar {
     }
 }
 
-/// Writes JSON. In a string, U+FFFD takes the place of bytes that are not UTF-8.
+/// The limit on an indexed string may fall inside a character.
+fn without_split_character(bytes: &[u8]) -> &[u8] {
+    let last = bytes.utf8_chunks().last().filter(|_| bytes.len() == STRING_BYTES_MAX);
+    &bytes[..bytes.len() - last.map_or(0, |chunk| chunk.invalid().len())]
+}
+
+/// Writes JSON. In a string, U+FFFD takes the place of bytes that are not UTF-8, such as half of a surrogate pair.
 impl fmt::Display for Scalar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -152,7 +158,7 @@ impl fmt::Display for Scalar {
             Self::Number(number) => number.fmt(f),
             Self::String(bytes) => {
                 f.write_str("\"")?;
-                for character in String::from_utf8_lossy(bytes).chars() {
+                for character in String::from_utf8_lossy(without_split_character(bytes)).chars() {
                     match character {
                         '"' | '\\' => write!(f, "\\{character}"),
                         ..' ' => write!(f, "\\u{:04x}", u32::from(character)),

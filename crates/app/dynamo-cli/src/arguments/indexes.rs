@@ -1,5 +1,7 @@
 //! The arguments of `index` and `find`.
 
+use std::num::NonZeroUsize;
+
 use clap::{Args, Subcommand};
 use dynamo_client::{Bucket, Order, Scalar};
 
@@ -70,7 +72,7 @@ pub struct FindArguments {
     pub order: Order,
     /// Prints at most this many results.
     #[arg(long, value_name = "COUNT")]
-    pub limit: Option<usize>,
+    pub limit: Option<NonZeroUsize>,
     /// Prints a JSON object per result, with its key, its matching fields, its context and its siblings.
     #[arg(long)]
     pub json: bool,

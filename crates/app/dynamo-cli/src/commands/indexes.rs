@@ -76,7 +76,7 @@ pub(super) async fn find(client: &Client, arguments: FindArguments) -> anyhow::R
     if let Some(r) = read.r {
         find = find.r(r);
     }
-    let mut left = limit.unwrap_or(usize::MAX);
+    let mut left = limit.map_or(usize::MAX, usize::from);
     if let Ok(few @ ..100) = u32::try_from(left) {
         find = find.page_size(few);
     }

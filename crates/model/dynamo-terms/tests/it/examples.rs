@@ -144,3 +144,9 @@ fn a_query_that_the_index_cannot_answer_exactly_is_refused() {
     let long = vec![Scalar::String(vec![b'x'; 256])];
     assert_eq!(error(Query { equal: long, ..Query::default() }), QueryError::LongString(256));
 }
+
+#[test]
+fn a_shortened_string_is_shown_as_a_prefix_of_its_value() {
+    let term = decoded(&["a"], format!(r#"{{"a": "{}"}}"#, "€".repeat(100))).remove(0);
+    assert_eq!(term[0].to_string(), format!(r#""{}""#, "€".repeat(85)));
+}

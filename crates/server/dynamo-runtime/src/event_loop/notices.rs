@@ -1,5 +1,5 @@
 //! Tells the operator and the listeners about conditions of this node: it waits for its peers, its
-//! clock is wrong, no member knows it, or it was removed.
+//! clock is wrong, no member knows it, it was removed, or an index leaves out values.
 
 use std::time::Duration;
 
@@ -20,6 +20,8 @@ pub(super) struct Notices {
     clock_warning: ClockWarning,
     /// When to warn next if no member knows this node.
     warns_unknown_at: Instant,
+    /// How many values the indexes had left out at the last warning.
+    values_not_indexed: u64,
     standing: Standing,
 }
 
@@ -30,7 +32,12 @@ impl Notices {
         standing.set_replication(node.replication());
         standing.offer_indexes();
         let warns_unknown_at = now + UNKNOWN_WARNING_DELAY;
-        Self { clock_warning: ClockWarning::new(), warns_unknown_at, standing }
+        Self {
+            clock_warning: ClockWarning::new(),
+            warns_unknown_at,
+            values_not_indexed: 0,
+            standing,
+        }
     }
 
     /// Reports all conditions that are new, or due to be repeated.
@@ -45,6 +52,16 @@ impl Notices {
             );
         }
         self.note_start(node);
+        // A build may skip millions of values, so the next warning waits until their number has doubled.
+        let values = node.counters().values_not_indexed;
+        if values > 2 * self.values_not_indexed {
+            self.values_not_indexed = values;
+            tracing::warn!(
+                values,
+                "a secondary index leaves out values that are too large for it, so its queries do not \
+                 find them: write them again with at most 1 MiB, and 256 elements in an indexed array"
+            );
+        }
         self.standing.set_replication(node.replication());
         self.standing.set_awaits_any_member(node.awaits_any_member());
         if node.members().get(own).is_some_and(|member| member.status == MemberStatus::Removed) {
