@@ -34,7 +34,7 @@ pub struct Indexes {
     floor: u64,
 }
 
-/// Why an index cannot be created. Nothing has changed.
+/// Why an index cannot be created.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum IndexError {
@@ -52,6 +52,9 @@ pub enum IndexError {
     /// The cluster has this many indexes, which is its limit.
     #[error("a cluster has at most {0} indexes; drop one first")]
     ClusterFull(usize),
+    /// A concurrent change has removed the index while it was being created.
+    #[error("a concurrent change has removed this index; create it again")]
+    Displaced,
     /// This many buckets have had indexes, which is the limit.
     #[error("{0} buckets have had indexes; delete the buckets that are no longer needed")]
     TooManyBuckets(usize),
@@ -100,13 +103,24 @@ impl Indexes {
         Ok(())
     }
 
-    /// Drops the indexes whose names are selected. `now` is in microseconds since 1970.
-    pub fn drop_if(&mut self, is_dropped: impl Fn(&str) -> bool, now: u64) {
-        let time = self.next_time(now);
-        for (name, _) in self.by_name.extract_if(.., |name, _| is_dropped(name)) {
-            self.tombstones.insert(hash_of(&name), time);
-        }
+    /// Drops the index of this name, also if only another node has it. `now` is in microseconds since 1970.
+    pub fn drop(&mut self, name: &str, now: u64) {
+        self.tombstones.insert(hash_of(name), self.next_time(now));
+        self.by_name.remove(name);
         self.forget_tombstones();
+    }
+
+    /// Drops all indexes, also those that only another node has.
+    pub fn clear(&mut self, now: u64) {
+        if !self.is_cleared() {
+            *self = Self { floor: self.next_time(now), ..Self::default() };
+        }
+    }
+
+    /// Whether no index was created or dropped since the last [`clear`](Self::clear), or ever.
+    #[must_use]
+    pub fn is_cleared(&self) -> bool {
+        self.by_name.is_empty() && self.tombstones.is_empty()
     }
 
     /// Takes in what another node knows. If two nodes have concurrently created one name, or have together

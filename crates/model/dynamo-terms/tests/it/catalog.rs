@@ -20,7 +20,7 @@ fn concurrent_creations_survive_and_a_drop_outlasts_a_stale_copy() {
     assert_eq!(stale.iter().len(), 2);
 
     let mut current = stale.clone();
-    current.drop_if(|name| name == "b", 2);
+    current.drop("b", 2);
     assert_eq!(merged(&stale, &current), current);
     // This node's clock is behind.
     current.create("b", &index(&["other"]), 1).unwrap();
@@ -28,12 +28,14 @@ fn concurrent_creations_survive_and_a_drop_outlasts_a_stale_copy() {
 }
 
 #[test]
-fn a_drop_spares_an_older_index_that_its_node_has_missed() {
+fn a_drop_removes_only_its_own_name_among_the_indexes_that_its_node_has_missed() {
     let (mut here, mut there) = <(Indexes, Indexes)>::default();
     here.create("a", &index(&["a"]), 5).unwrap();
     there.create("b", &index(&["b"]), 7).unwrap();
-    there.drop_if(|_| true, 8);
+    there.drop("b", 8);
     assert!(merged(&here, &there).get("a").is_some());
+    there.drop("a", 9);
+    assert!(merged(&here, &there).get("a").is_none());
 }
 
 #[test]
@@ -46,8 +48,9 @@ fn a_drop_holds_after_its_tombstone_is_forgotten_and_the_bytes_fit_a_message() {
         if number == 7 {
             stale = indexes.clone();
         }
-        indexes.drop_if(|it| (7..32).contains(&number) && *it != name(0), 1);
-        indexes.drop_if(|_| number == 31, 1);
+        if (7..39).contains(&number) {
+            indexes.drop(&name(number - 7), 1);
+        }
     }
     assert_eq!((merged(&stale, &indexes), indexes.iter().len()), (indexes.clone(), 8));
     let mut bytes = Vec::new();
@@ -71,7 +74,8 @@ proptest! {
         let mut nodes: [Indexes; 3] = Default::default();
         for (node, other, name, now) in steps {
             match now % 4 {
-                0 => nodes[node].drop_if(|it| it == name.to_string(), now),
+                0 if name == 0 => nodes[node].clear(now),
+                0 => nodes[node].drop(&name.to_string(), now),
                 1 => nodes[node] = merged(&nodes[node], &nodes[other]),
                 _ => _ = nodes[node].create(&name.to_string(), &index(&[["x", "y", "z"][other]]), now),
             }

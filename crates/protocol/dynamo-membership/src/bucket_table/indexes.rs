@@ -54,8 +54,7 @@ impl BucketTable {
         if self.indexes.values().map(|it| it.iter().len()).sum::<usize>() >= Self::INDEXES_MAX {
             return Err(IndexError::ClusterFull(Self::INDEXES_MAX));
         }
-        let others = self.indexes.keys().filter(|it| *it != bucket && !self.row(it).is_removal);
-        if others.count() >= Self::BUCKETS_MAX {
+        if !self.has_room_for_indexes(bucket) {
             return Err(IndexError::TooManyBuckets(Self::BUCKETS_MAX));
         }
         Ok(self.replace_indexes(bucket, indexes))
@@ -64,7 +63,12 @@ impl BucketTable {
     /// Drops the index with this name, or else all of the bucket's. Returns whether the table changed.
     pub fn drop_indexes(&mut self, bucket: &Bucket, name: Option<&str>, now: WallTime) -> bool {
         let mut indexes = self.indexes(bucket).cloned().unwrap_or_default();
-        indexes.drop_if(|other| name.is_none_or(|name| name == other), now.0);
+        match name {
+            // No index can have been created in a bucket for which there is no room.
+            Some(_) if self.indexes(bucket).is_none() && !self.has_room_for_indexes(bucket) => {}
+            Some(name) => indexes.drop(name, now.0),
+            None => indexes.clear(now.0),
+        }
         self.replace_indexes(bucket, indexes)
     }
 
@@ -90,9 +94,14 @@ impl BucketTable {
         Indexes::decode(bytes.strip_prefix(&[LAYOUT])?)
     }
 
-    /// Forgets that a bucket has had indexes, unless it has some now.
+    fn has_room_for_indexes(&self, bucket: &Bucket) -> bool {
+        let others = self.indexes.iter().filter(|(name, it)| *name != bucket && !it.is_cleared());
+        others.count() < Self::BUCKETS_MAX
+    }
+
+    /// Forgets that a bucket has had indexes, once all members know of its removal. They may not know of later changes.
     pub(super) fn forget_indexes(&mut self, bucket: &Bucket) {
-        if self.indexes(bucket).is_some_and(|it| it.iter().len() == 0) {
+        if self.indexes(bucket).is_some_and(Indexes::is_cleared) {
             self.replace_indexes(bucket, Indexes::default());
         }
     }

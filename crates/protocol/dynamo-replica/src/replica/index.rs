@@ -375,7 +375,10 @@ impl Replica {
                 }
             }
             // The step may have been the one that starts the purge over.
-            Some(Step::Purge(_)) => self.index.purge_again = true,
+            Some(Step::Purge(_)) => {
+                self.index.purge_again = true;
+                self.index.secondaries.resume_builds();
+            }
             Some(Step::Build(..) | Step::Secondary(_)) | None => {}
         }
     }

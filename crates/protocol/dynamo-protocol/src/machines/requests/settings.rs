@@ -73,6 +73,8 @@ pub(super) struct SetBucket {
     stored: BTreeSet<NodeId>,
     /// How often the change was made again, above a row that this node had missed.
     redone: u8,
+    /// Whether a majority has told its indexes, so that the present round stores the change of indexes.
+    has_heard: bool,
     pub(super) deadline: Instant,
 }
 
@@ -187,6 +189,7 @@ impl Requests<'_> {
             row,
             stored,
             redone: 0,
+            has_heard: false,
             deadline,
         });
         self.settings_changed(&bucket, row.entry.version);
@@ -322,19 +325,27 @@ impl Requests<'_> {
             return self.keep(id, Operation::SetBucket(set));
         }
         self.end(id);
-        // The majority has sent the indexes that this node had missed. The change is still to be made, or they
-        // may have undone it.
-        match (self.apply_to_indexes(&set.bucket, &set.change), &set.change) {
-            (Err(error), _) => self.refuse_index(set.origin, &error),
-            // The deadline bounds these attempts.
-            (Ok(true), _) => self.await_majority(SetBucket { stored: BTreeSet::new(), ..*set }),
-            (Ok(false), Change::Index(..)) => {
-                self.answer(set.origin, self.buckets.indexes_reply(Some(&set.bucket)));
-            }
-            (Ok(false), Change::Set(..) | Change::Remove) => {
-                self.answer(set.origin, self.buckets.reply_of(set.bucket, &set.row, set.n));
+        // The majority has sent the indexes that this node had missed, so it can now change them.
+        if !set.has_heard {
+            let has_changed = match self.apply_to_indexes(&set.bucket, &set.change) {
+                Ok(has_changed) => has_changed,
+                Err(error) => return self.refuse_index(set.origin, &error),
+            };
+            // An index that exists already may be stored on only one member.
+            if has_changed || matches!(set.change, Change::Index(..)) {
+                let stored = BTreeSet::new();
+                return self.await_majority(SetBucket { stored, has_heard: true, ..*set });
             }
         }
+        let Change::Index(name, wanted) = &set.change else {
+            return self.answer(set.origin, self.buckets.reply_of(set.bucket, &set.row, set.n));
+        };
+        let found = self.buckets.table().indexes(&set.bucket).and_then(|it| it.get(name));
+        if wanted.is_some() && found != wanted.as_ref() {
+            let error = found.cloned().map_or(IndexError::Displaced, IndexError::Conflict);
+            return self.refuse_index(set.origin, &error);
+        }
+        self.answer(set.origin, self.buckets.indexes_reply(Some(&set.bucket)));
     }
 
     /// The bucket of a get or a put. `None` for all other operations.

@@ -119,6 +119,11 @@ impl Secondaries {
         self.all.values().any(|index| !index.is_defined || index.state != State::Complete)
     }
 
+    /// Lets no build wait for a purge that fails too.
+    pub(super) fn resume_builds(&mut self) {
+        self.all.values_mut().for_each(|index| index.sits_out = 0);
+    }
+
     /// Makes the selected indexes start over, and returns their number.
     pub(super) fn distrust(&mut self, is_selected: impl Fn(&IndexId) -> bool) -> u64 {
         let before = self.last_generation;
