@@ -143,7 +143,7 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
         restored = metadata.ensure_same_replication().await;
     }
     let refused_indexes = match restored {
-        Ok(()) => indexes::restore(client, &indexes, options).await,
+        Ok(()) => indexes::restore(client, &metadata, &indexes, options).await,
         Err(error) => Err(error),
     };
     let Restore { progress, counts, resume_file, .. } = restore;

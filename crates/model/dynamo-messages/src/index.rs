@@ -51,7 +51,8 @@ pub struct QueryRequest {
     pub bucket: Bucket,
     /// The rows to find. The box keeps every [`Request`](crate::Request) small.
     pub search: Box<Search>,
-    /// The maximum number of candidates, from 1 to 1,000.
+    /// The maximum number of candidates, up to 1,000. Zero asks whether queries work yet, and the reply is
+    /// [`Indexes`](crate::Reply::Indexes): with the index if they do, and empty during its build.
     pub limit: u32,
     /// Only r and the timeout apply.
     pub options: Options,
@@ -126,6 +127,8 @@ pub enum IndexRefusal {
     Conflict,
     /// Too many replicas are still building the index. A later retry succeeds.
     Building,
+    /// The cursor belongs to an earlier index of other fields.
+    Cursor,
 }
 
 /// A range of the rows of one index.
@@ -177,6 +180,8 @@ pub struct IndexScan {
     pub operation: OperationId,
     /// The bucket to search.
     pub bucket: Bucket,
+    /// The name of the index. A node that knows other fields under this name refuses the scan.
+    pub name: String,
     /// The hash of the index's fields.
     pub id: u64,
     /// The rows to list.
@@ -194,13 +199,13 @@ impl IndexScan {
     #[must_use]
     pub fn new(
         operation: OperationId,
-        (bucket, id): (Bucket, u64),
+        (bucket, name, id): (Bucket, String, u64),
         range: RowRange,
         partitions: Vec<(PartitionId, RegisterTag)>,
         limit: u32,
         remaining_ms: u32,
     ) -> Self {
-        Self { operation, bucket, id, range, partitions, limit, remaining_ms }
+        Self { operation, bucket, name, id, range, partitions, limit, remaining_ms }
     }
 }
 

@@ -78,12 +78,6 @@ impl Definition {
         self.0.iter().map(|field| field.0.as_str())
     }
 
-    /// The number of names in the longest path. Extraction passes over a value at most this often.
-    #[must_use]
-    pub fn depth(&self) -> usize {
-        self.0.iter().map(|field| field.names().count()).max().unwrap_or(0)
-    }
-
     /// Whether one value can have several terms.
     #[must_use]
     pub fn has_array(&self) -> bool {

@@ -6,15 +6,18 @@ use alloc::vec::Vec;
 use thiserror::Error;
 
 use crate::definition::Field;
-use crate::json::{BYTE_ORDER_MARK, Json};
-use crate::{Definition, Scalar};
+use crate::json::{BYTE_ORDER_MARK, Json, Wanted, find};
+use crate::{Definition, FIELDS_MAX, STRING_BYTES_MAX, Scalar};
 
 /// The size of an indexed value. It bounds the time for which one value can occupy a node.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// The elements of an indexed array. Each is a row that every replica must write. Each row repeats the index's other
-/// fields, so the terms of a value of a few KiB can take almost 400 KiB in one index.
+/// The elements of an indexed array. Each is a row that every replica must write.
 pub const ELEMENTS_MAX: usize = 256;
+
+/// The rows of one value in one index. Each row repeats the key and the index's other fields, so a value of a few KiB
+/// could otherwise take 640 KiB, and the siblings of one key 500 MiB in the indexes of a bucket.
+pub const ROWS_BYTES_MAX: usize = 128 << 10;
 
 /// The encoded scalars of an index's fields.
 pub type Term = Vec<u8>;
@@ -29,12 +32,17 @@ pub enum TooLarge {
     /// The index's array exceeds [`ELEMENTS_MAX`], and the value has the index's other fields.
     #[error("an indexed array has at most {ELEMENTS_MAX} elements")]
     Array,
+    /// The value's terms, each with the object's key, exceed [`ROWS_BYTES_MAX`].
+    #[error(
+        "the terms of an indexed array, each with the key, have at most {ROWS_BYTES_MAX} bytes, not {0}"
+    )]
+    Rows(usize),
 }
 
 /// The scalars of each field that the value has. Only an array has several.
 type Found<'a> = BTreeMap<&'a Field, Result<Vec<Scalar>, TooLarge>>;
 
-/// The terms of a value in each of these indexes. All indexes share the passes over the value.
+/// The terms of a value in each of these indexes. All indexes share one pass over the value.
 ///
 /// A value has no terms unless it is a JSON object in UTF-8, with or without a byte order mark. It has none in an
 /// index if one of the fields is missing or is not a [`Scalar`]. A field that ends in `[]` must be an array, and
@@ -49,51 +57,62 @@ pub fn terms<'a>(
         if value.len() > VALUE_BYTES_MAX {
             return definitions.iter().map(|_| Err(TooLarge::Value(value.len()))).collect();
         }
-        if let Some(object) = Json::new(text) {
-            let fields = BTreeSet::from_iter(definitions.iter().flat_map(|it| &it.0));
-            search(object, &Vec::from_iter(fields), 0, &mut found);
-        }
+        let fields = definitions.iter().flat_map(|it| &it.0).collect();
+        found = search(text, fields).unwrap_or_default();
     }
     definitions.iter().map(|definition| combine(definition, &found)).collect()
 }
 
-/// Checks that each of these indexes can hold a value. Most values pass without being parsed.
+/// Like [`terms`], for the value of an object. Each of its terms makes a row with the object's key.
+pub fn terms_of_object<'a>(
+    definitions: impl IntoIterator<Item = &'a Definition>,
+    key: &[u8],
+    value: &[u8],
+) -> Vec<Result<BTreeSet<Term>, TooLarge>> {
+    let fitting = |terms: BTreeSet<Term>| {
+        let bytes: usize = terms.iter().map(|term| term.len() + key.len()).sum();
+        if bytes <= ROWS_BYTES_MAX { Ok(terms) } else { Err(TooLarge::Rows(bytes)) }
+    };
+    terms(definitions, value).into_iter().map(|found| found.and_then(fitting)).collect()
+}
+
+/// Checks that each of these indexes can hold an object's value. Most values pass without being parsed.
 ///
 /// # Errors
 /// Reports the first limit that the value exceeds.
 pub fn check_size<'a>(
     definitions: impl IntoIterator<Item = &'a Definition>,
+    key: &[u8],
     value: &[u8],
 ) -> Result<(), TooLarge> {
-    let mut commas = None;
-    let mut commas =
-        || *commas.get_or_insert_with(|| value.iter().filter(|it| **it == b',').count());
+    // A string takes at most two bytes for each of its own, and no scalar has more than 16 others.
+    let row_bytes = key.len() + FIELDS_MAX * (2 * value.len().min(STRING_BYTES_MAX) + 16);
+    let mut elements = None;
+    let mut elements = || *elements.get_or_insert_with(|| elements_at_most(value));
     let may_exceed = |index: &&Definition| {
-        value.len() > VALUE_BYTES_MAX || index.has_array() && commas() >= ELEMENTS_MAX
+        value.len() > VALUE_BYTES_MAX
+            || index.has_array() && elements() > ELEMENTS_MAX.min(ROWS_BYTES_MAX / row_bytes)
     };
-    terms(definitions.into_iter().filter(may_exceed), value)
+    terms_of_object(definitions.into_iter().filter(may_exceed), key, value)
         .into_iter()
         .try_for_each(|it| it.map(drop))
 }
 
-/// Visits the part of a value to which the first `depth` names of all these fields lead.
-fn search<'a>(part: Json<'_>, fields: &[&'a Field], depth: usize, found: &mut Found<'a>) {
-    let mut deeper: BTreeMap<&str, Vec<&Field>> = BTreeMap::new();
-    for &field in fields {
-        match field.names().nth(depth) {
-            Some(name) => deeper.entry(name).or_default().push(field),
-            None => found.extend(scalars(field, part).map(|scalars| (field, scalars))),
-        }
-    }
-    if deeper.is_empty() {
-        return;
-    }
-    let members = part.members(&Vec::from_iter(deeper.keys().copied())).unwrap_or_default();
-    for (member, fields) in members.into_iter().zip(deeper.values()) {
-        if let Some(member) = member {
-            search(member, fields, depth + 1, found);
-        }
-    }
+/// A bound on the length of each array in a value, which takes far less time than parsing.
+#[must_use]
+pub fn elements_at_most(value: &[u8]) -> usize {
+    value.iter().filter(|it| **it == b',').count() + 1
+}
+
+/// The scalars of those of these fields that the object has.
+fn search<'a>(object: &[u8], mut fields: Vec<&'a Field>) -> Option<Found<'a>> {
+    fields.sort_unstable_by(|one, other| one.names().cmp(other.names()).then(one.cmp(other)));
+    fields.dedup();
+    let mut paths =
+        Vec::from_iter(fields.iter().map(|it| Wanted { names: it.names().collect(), found: None }));
+    find(object, &mut paths)?;
+    let found = fields.iter().zip(paths);
+    Some(found.filter_map(|(field, path)| Some((*field, scalars(field, path.found?)?))).collect())
 }
 
 fn scalars(field: &Field, part: Json<'_>) -> Option<Result<Vec<Scalar>, TooLarge>> {

@@ -82,6 +82,12 @@ impl Indexes {
         self.by_name.get(name).map(|(_, definition)| definition)
     }
 
+    /// When the index with this name was created, in microseconds since 1970.
+    #[must_use]
+    pub fn created_at(&self, name: &str) -> Option<u64> {
+        self.by_name.get(name).map(|(since, _)| *since)
+    }
+
     /// The indexes in the order of their names.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &Definition)> {
         self.by_name.iter().map(|(name, (_, definition))| (name.as_str(), definition))

@@ -1,13 +1,12 @@
 //! Reads single members of JSON text, without building a tree.
 //!
-//! `hifijson` reads the tokens. Nothing here recurses or converts a number that is not indexed, so deep nesting or a
-//! number such as `1e999` cannot hide a value's other fields.
+//! `hifijson` reads the tokens, in one pass. Only the indexed paths are followed by recursion, and only indexed numbers
+//! are converted, so deep nesting or a number such as `1e999` cannot hide a value's other fields.
 //!
 //! `serde_json` would not do. It implements `PartialEq<Value>` for integers, so that `assert_eq!(numbers, [])` stops
 //! compiling in every program that depends on this crate, however indirectly.
 
 use alloc::borrow::Cow;
-use alloc::vec;
 use alloc::vec::Vec;
 use core::iter;
 
@@ -32,22 +31,15 @@ impl<'a> Json<'a> {
         Self::take(&mut rest).filter(|_| rest.is_empty())
     }
 
-    /// The member with each of these names; the last one if a name is repeated, as in JavaScript and Python.
-    /// `None` unless this is an object.
-    pub(crate) fn members(self, names: &[&str]) -> Option<Vec<Option<Self>>> {
-        let (mut parts, mut found) = (self.parts('{')?, vec![None; names.len()]);
-        while let Some((key, value)) = parts.next().zip(parts.next()) {
-            let key = key.string()?;
-            if let Some(at) = names.iter().position(|it| it.as_bytes() == &*key) {
-                found[at] = Some(value);
-            }
-        }
-        Some(found)
-    }
-
     /// The first `limit` elements. `None` unless this is an array.
     pub(crate) fn elements(self, limit: usize) -> Option<Vec<Self>> {
-        Some(self.parts('[')?.take(limit).collect())
+        let mut rest = self.0.strip_prefix('[')?.strip_suffix(']')?;
+        // The text is valid, so its separators need no check.
+        let elements = iter::from_fn(|| {
+            rest = rest.trim_start_matches(|it| SPACE.contains(&it) || it == ',');
+            Self::take(&mut rest)
+        });
+        Some(elements.take(limit).collect())
     }
 
     /// `None` for `null`, an object, an array, or a number that is too large or too long.
@@ -71,16 +63,6 @@ impl<'a> Json<'a> {
         Some(Self(value))
     }
 
-    /// The elements of an array, or the keys and values of an object in turn. The text is valid, so its separators
-    /// need no check.
-    fn parts(self, bracket: char) -> Option<impl Iterator<Item = Self>> {
-        let mut rest = self.0.strip_prefix(bracket)?.strip_suffix([']', '}'])?;
-        Some(iter::from_fn(move || {
-            rest = rest.trim_start_matches(|it| SPACE.contains(&it) || it == ',' || it == ':');
-            Self::take(&mut rest)
-        }))
-    }
-
     /// The bytes of a string. Unlike a `str`, they may hold half of a surrogate pair.
     fn string(self) -> Option<Cow<'a, [u8]>> {
         let text = self.0.strip_prefix('"')?.as_bytes();
@@ -93,6 +75,67 @@ impl<'a> Json<'a> {
         };
         SliceLexer::new(text).str_fold(Vec::new(), copy, unescape).ok().map(Cow::Owned)
     }
+}
+
+/// A path of member names, and the value at its end. If a name is repeated, the last member counts, as in JavaScript
+/// and Python.
+pub(crate) struct Wanted<'a> {
+    pub(crate) names: Vec<&'a str>,
+    pub(crate) found: Option<Json<'a>>,
+}
+
+/// Finds the values at these paths, which must be sorted. `None` unless the text is valid JSON.
+pub(crate) fn find<'a>(text: &'a [u8], paths: &mut [Wanted<'a>]) -> Option<()> {
+    let text = str::from_utf8(text).ok()?;
+    let mut lexer = SliceLexer::new(text.as_bytes());
+    visit(text, &mut lexer, paths, 0)?;
+    lexer.ws_peek().is_none().then_some(())
+}
+
+/// Passes over the value to which the first `depth` names of all these paths lead.
+fn visit<'a>(
+    text: &'a str,
+    lexer: &mut SliceLexer<'a>,
+    paths: &mut [Wanted<'a>],
+    depth: usize,
+) -> Option<()> {
+    let offset = |lexer: &SliceLexer<'_>| text.len() - lexer.as_slice().len();
+    let (is_object, start) = (lexer.ws_peek()? == b'{', offset(lexer));
+    let (here, deeper) = paths.split_at_mut(paths.partition_point(|it| it.names.len() == depth));
+    deeper.iter_mut().for_each(|path| path.found = None);
+    if deeper.is_empty() || !is_object {
+        skip_value(lexer)?;
+    } else if lexer.discarded().expect(SliceLexer::ws_peek, b'}').is_none() {
+        loop {
+            lexer.expect(SliceLexer::ws_peek, b'"')?;
+            let quote = offset(lexer) - 1;
+            skip_string(lexer)?;
+            let name = Json(&text[quote..offset(lexer)]).string()?;
+            lexer.expect(SliceLexer::ws_peek, b':')?;
+            let order = |path: &Wanted<'_>| path.names[depth].as_bytes().cmp(&name);
+            let first = deeper.partition_point(|path| order(path).is_lt());
+            let end = deeper.partition_point(|path| order(path).is_le());
+            visit(text, lexer, &mut deeper[first..end], depth + 1)?;
+            if lexer.expect(SliceLexer::ws_peek, b',').is_none() {
+                break lexer.expect(SliceLexer::ws_peek, b'}')?;
+            }
+        }
+    }
+    here.iter_mut().for_each(|path| path.found = Some(Json(&text[start..offset(lexer)])));
+    Some(())
+}
+
+/// Passes over a string, after its opening quote. The lexer looks at one byte at a time, so it gets only the part
+/// from the first block with a special byte.
+fn skip_string(lexer: &mut SliceLexer<'_>) -> Option<()> {
+    const BLOCK_BYTES: usize = 16;
+    let is_special = |byte: u8| (byte == b'"') | (byte == b'\\') | (byte < b' ');
+    let is_plain =
+        |block: &&[u8; BLOCK_BYTES]| !block.iter().fold(false, |any, it| any | is_special(*it));
+    let rest = lexer.as_slice();
+    let plain = rest.as_chunks().0.iter().take_while(is_plain).count();
+    *lexer = SliceLexer::new(&rest[plain * BLOCK_BYTES..]);
+    lexer.str_ignore().ok()
 }
 
 /// Appends the character that follows a backslash. Half of a surrogate pair takes three bytes, as in WTF-8.
@@ -116,7 +159,7 @@ fn skip_value(lexer: &mut SliceLexer<'_>) -> Option<()> {
     loop {
         if due.last() == Some(&b'}') {
             lexer.expect(SliceLexer::ws_peek, b'"')?;
-            lexer.str_ignore().ok()?;
+            skip_string(lexer)?;
             lexer.expect(SliceLexer::ws_peek, b':')?;
         }
         match lexer.ws_peek()? {
@@ -127,6 +170,7 @@ fn skip_value(lexer: &mut SliceLexer<'_>) -> Option<()> {
                     continue;
                 }
             }
+            b'"' => skip_string(lexer.discarded())?,
             scalar => hifijson::ignore::parse(scalar, lexer).ok()?,
         }
         loop {

@@ -38,7 +38,10 @@ mod scalar;
 mod verifier;
 
 pub use definition::{DEPTH_MAX, Definition, DefinitionError, FIELD_BYTES_MAX, FIELDS_MAX};
-pub use extraction::{ELEMENTS_MAX, Term, TooLarge, VALUE_BYTES_MAX, check_size, terms};
+pub use extraction::{
+    ELEMENTS_MAX, ROWS_BYTES_MAX, Term, TooLarge, VALUE_BYTES_MAX, check_size, elements_at_most,
+    terms, terms_of_object,
+};
 pub use indexes::{INDEXES_MAX, IndexError, Indexes, NAME_BYTES_MAX, check_name};
 pub use number::Number;
 pub use query::{Query, QueryError};

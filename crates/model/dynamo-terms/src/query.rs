@@ -43,7 +43,7 @@ pub enum QueryError {
     #[error("the bounds of a query must have the same type, and a prefix needs strings")]
     MixedTypes,
     /// The index could not tell this string from a longer one that it has shortened.
-    #[error("a string in a query must have fewer than {STRING_BYTES_MAX} bytes, not {0}")]
+    #[error("a string in a query must have fewer than {STRING_BYTES_MAX} bytes")]
     LongString(usize),
 }
 

@@ -87,6 +87,12 @@ fn without_key(path: &str) -> String {
     if !target::BEFORE_BUCKET.iter().any(|prefix| path.starts_with(prefix)) {
         return if routes::exists(path) { path } else { "{unknown}" }.to_owned();
     }
+    if let Some((bucket, _)) =
+        path.strip_prefix("/v1/buckets/").and_then(|it| it.split_once("/indexes"))
+        && !bucket.contains(['/', '%'])
+    {
+        return format!("/v1/buckets/{bucket}/indexes");
+    }
     let path = path.replace("%2F", "/").replace("%2f", "/");
     match path.match_indices('/').nth(3) {
         Some((end, _)) => format!("{}/{{key}}", &path[..end]),
@@ -109,6 +115,7 @@ mod tests {
             ("/v1/commit/:+bank/secret", "/v1/commit/:+bank/{key}"),
             ("/kv/carts/secret", "{unknown}"),
             ("/v1/buckets/carts", "/v1/buckets/carts"),
+            ("/v1/buckets/carts/indexes/by-city", "/v1/buckets/carts/indexes"),
             ("/v1/cluster/plan", "/v1/cluster/plan"),
         ] {
             assert_eq!(without_key(path), shown);

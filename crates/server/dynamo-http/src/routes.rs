@@ -61,6 +61,7 @@ routes! {
     buckets::put => Some(Admin),
     buckets::deletion::delete => Some(Admin),
     buckets::indexes::list => Some(Read),
+    buckets::indexes::check => Some(Read),
     buckets::indexes::create => Some(Admin),
     buckets::indexes::drop => Some(Admin),
     buckets::measurements => Some(Monitor),

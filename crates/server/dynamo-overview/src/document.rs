@@ -177,6 +177,11 @@ fn pending(facts: &Facts, summary: &Summary, findings: &[Finding]) -> Vec<String
         ),
         (incomplete, "still fills partitions", "still fill partitions"),
         (
+            facts.reporting(|f| !f.index_builds.is_empty()),
+            "still builds an index",
+            "still build indexes",
+        ),
+        (
             facts.reporting(|f| f.uncompared_partitions > 0),
             "still compares its copies",
             "still compare their copies",

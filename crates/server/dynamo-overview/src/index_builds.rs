@@ -77,6 +77,7 @@ mod tests {
         }
         let overview = Overview::of(facts);
         assert!(overview.restricted(|bucket| bucket != "users", true, false).findings.is_empty());
+        assert_eq!(overview.pending, ["node-1 and node-2 still build indexes"]);
         let [finding] = &overview.findings[..] else { panic!("one finding") };
         assert_eq!(finding.title, "The index by-city of users is being built");
         assert!(finding.detail.contains("on 2 nodes; the slowest is at 20%"), "{}", finding.detail);

@@ -156,6 +156,7 @@ impl ProblemKind {
         match reason {
             IndexRefusal::Unknown => Self::NoSuchIndex,
             IndexRefusal::Conflict => Self::IndexExists,
+            IndexRefusal::Cursor => Self::InvalidCursor,
             _ => Self::IndexBuilding,
         }
     }

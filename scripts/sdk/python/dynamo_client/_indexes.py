@@ -5,7 +5,7 @@ from typing import Any, Literal
 
 from ._cluster import Cluster, Query, Request
 from ._encoding import JSON, check, to_segment
-from ._errors import NotApplied
+from ._errors import DynamoError, NotApplied, Unavailable
 from ._steps import Sleep, Steps
 
 Scalar = bool | int | float | str
@@ -14,7 +14,7 @@ Direction = Literal["asc", "desc"]
 
 PAGE_RESULTS = 1000  # The most that a node returns.
 BUILD_PAUSE_SECONDS = 0.2
-UNKNOWN_ANSWERS_MAX = 25  # A node may learn of a new index some seconds after the others.
+BUILD_ERRORS_MAX = 25  # A node may be restarting, or learn of a new index some seconds after the others.
 HEADERS = {"Content-Type": JSON.content_type}
 
 
@@ -47,15 +47,19 @@ class Indexes:
         yield from self._cluster.send(request)
 
     def wait_for_build(self, name: str) -> Steps[None]:
-        unknown = 0
+        path = f"/v1/buckets/{self._segment}/indexes/{_segment_of(name)}"
+        request, errors = Request("read", "GET", path, {}, "ready", takes_timeout=False), 0
         while True:
             try:
-                yield from self.fetch(name, {}, 1, None)
-                return
+                if (yield from self._cluster.send(request)).json["ready"]:
+                    return
+                errors = 0
             except NotApplied as error:
-                unknown += error.code == "no-such-index"
-                if error.code not in ("index-building", "no-such-index") or unknown > UNKNOWN_ANSWERS_MAX:
-                    raise
+                errors += 1
+                may_pass = isinstance(error, Unavailable) or error.code == "no-such-index"
+                if not may_pass or errors > BUILD_ERRORS_MAX:
+                    message = f"the index was created, but its build cannot be followed: {error}"
+                    raise DynamoError(message, error.code) from error
             yield Sleep(BUILD_PAUSE_SECONDS)
 
     def fetch(

@@ -12,7 +12,7 @@ import {
   DynamoError,
   UndecodableError,
 } from "./errors.js";
-import { type Index, Indexes, SEARCH, type Search } from "./indexes.js";
+import { type Index, Indexes, type Scalar, SEARCH, type Search } from "./indexes.js";
 import { Keyspace, type Page, type Quorum } from "./keyspace.js";
 import { checkEnd, checkOptions, checkType, isRecord } from "./options.js";
 import { Turn } from "./turns.js";
@@ -65,7 +65,7 @@ export interface UpdateOptions<T> {
 interface Found {
   key: JsonString;
   context: string;
-  term?: (boolean | number | string)[];
+  term?: Scalar[];
   etag?: string | null;
   siblings: { value: string | Uint8Array; expires_at?: string | null }[];
 }
@@ -95,7 +95,7 @@ export class Entry<T> extends Version {
   /** When the last sibling expires. */
   readonly expiresAt: Date | undefined;
   /** In the results of `find`: the matching values of the index's fields. */
-  declare readonly term?: (boolean | number | string)[];
+  declare readonly term?: Scalar[];
   readonly #merge: Merge<T> | undefined;
   #value: T | undefined;
 

@@ -4,7 +4,7 @@ import { Buffer } from "node:buffer";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Query, Sender } from "./cluster.js";
 import { toSegment } from "./encoding.js";
-import { NotAppliedError } from "./errors.js";
+import { DynamoError, NotAppliedError, UnavailableError } from "./errors.js";
 import { checkType } from "./options.js";
 
 /** The value of an indexed field. A `bigint` finds an integer above 2^53 exactly. */
@@ -31,8 +31,8 @@ export const SEARCH = ["equal", "from", "below", "prefix", "order", "limit"] as 
 /** The most that a node returns. */
 const PAGE_RESULTS = 1000;
 const BUILD_PAUSE_MS = 200;
-/** A node may learn of a new index some seconds after the others. */
-const UNKNOWN_ANSWERS_MAX = 25;
+/** A node may be restarting, or learn of a new index some seconds after the others. */
+const BUILD_ERRORS_MAX = 25;
 const headers = { "Content-Type": "application/json" };
 
 /** The indexes of one bucket. */
@@ -62,25 +62,30 @@ export class Indexes {
   }
 
   async waitForBuild(name: string, signal?: AbortSignal): Promise<void> {
-    for (let unknown = 0; ; await sleep(BUILD_PAUSE_MS, undefined, { signal })) {
+    const path = `/v1/buckets/${this.segment}/indexes/${segmentOf(name)}`;
+    const request = { kind: "read", method: "GET", path, expect: "ready", signal } as const;
+    for (let errors = 0; ; await sleep(BUILD_PAUSE_MS, undefined, { signal })) {
       try {
-        await this.pages(name, { limit: 1 }).next();
-        return;
-      } catch (error) {
-        const code = error instanceof NotAppliedError && error.code;
-        const isEarly = code === "no-such-index" && unknown++ < UNKNOWN_ANSWERS_MAX;
-        if (!isEarly && code !== "index-building") throw error;
+        if ((await this.cluster.send(request)).json<{ ready: boolean }>().ready) return;
+        errors = 0;
+      } catch (cause) {
+        if (!(cause instanceof NotAppliedError)) throw cause;
+        const mayPass = cause instanceof UnavailableError || cause.code === "no-such-index";
+        if (mayPass && errors++ < BUILD_ERRORS_MAX) continue;
+        const message = `the index was created, but its build cannot be followed: ${cause.message}`;
+        throw new DynamoError(message, { code: cause.code, cause });
       }
     }
   }
 
   /** Yields the nodes' pages, each with the cursor at which the query continues. */
-  async *pages<Found>(
+  async *pages<Found extends { term?: Scalar[] }>(
     name: string,
     { equal = [], from, below, prefix, order, limit = Infinity }: Search,
     cursor?: string,
   ): AsyncGenerator<{ objects: Found[]; cursor?: string }, void> {
     checkType("equal", equal, "an array");
+    if ((prefix ?? null) !== null) checkType("prefix", prefix, "a string");
     const bound = (value: Scalar | undefined) => ((value ?? null) === null ? null : toText(value));
     const scalars = `"equal":[${equal.map(toText)}],"from":${bound(from)},"below":${bound(below)}`;
     for (let left = limit; left !== 0;) {
@@ -94,13 +99,25 @@ export class Indexes {
         headers,
         body: Buffer.from(`{${scalars},${others.slice(1)}`),
       });
-      const page = reply.json<{ objects: Found[]; cursor?: string }>();
+      let page = reply.json<{ objects: Found[]; cursor?: string }>();
+      if (page.objects.some(({ term }) => term?.some(isRounded))) {
+        page = JSON.parse(Buffer.from(reply.body).toString(), keepIntegers);
+      }
       yield page;
       cursor = page.cursor;
       if (!cursor) return;
       left -= page.objects.length;
     }
   }
+}
+
+function isRounded(value: unknown): boolean {
+  return Number.isInteger(value) && !Number.isSafeInteger(value);
+}
+
+/** A reviver that turns the integers above 2^53 into `bigint`s. */
+function keepIntegers(_: string, value: unknown, { source = "" }: { source?: string } = {}): unknown {
+  return isRounded(value) && /^-?\d+$/.test(source) ? BigInt(source) : value;
 }
 
 function segmentOf(name: string): string {

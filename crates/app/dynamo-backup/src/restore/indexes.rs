@@ -2,6 +2,7 @@
 //! as complete, and no index refuses a value that is older than itself.
 
 use anyhow::Context as _;
+use dynamo_bulk::metadata::Metadata;
 use dynamo_bulk::reporter;
 use dynamo_bulk::retries::{RequestError as _, repeat};
 use dynamo_client::{Client, Index};
@@ -22,11 +23,17 @@ pub(super) fn saved(chain: &Chain, options: &RestoreOptions) -> Vec<Index> {
 /// Returns the number of indexes that the cluster has refused. Indexes that the backup lacks stay.
 pub(super) async fn restore(
     client: &Client,
+    metadata: &Metadata,
     indexes: &[Index],
     options: &RestoreOptions,
 ) -> anyhow::Result<usize> {
     let mut refused = 0;
     for Index { bucket, name, fields, .. } in indexes {
+        let existing = metadata.indexes().await?;
+        let existing = existing.iter().find(|it| it.bucket == *bucket && it.name == *name);
+        if existing.is_some_and(|it| it.fields == *fields) {
+            continue;
+        }
         // An index also governs the keys that such a restore must leave alone.
         if options.keep_settings || options.selects_keys() || options.into.is_some() {
             reporter::note(&format!(
@@ -36,7 +43,9 @@ pub(super) async fn restore(
             continue;
         }
         if options.dry_run {
-            reporter::note(&format!("{bucket} would have the index {name:?}"));
+            refused += usize::from(existing.is_some());
+            let verb = if existing.is_some() { "has other fields in" } else { "would have" };
+            reporter::note(&format!("{bucket} {verb} the index {name:?}"));
             continue;
         }
         match repeat(options.patience(), || client.create_index(bucket, name, fields)).await {

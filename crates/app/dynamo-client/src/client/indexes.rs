@@ -12,7 +12,7 @@ use super::Client;
 use crate::error::{DescribeError, FindError, IndexError};
 use crate::operation::Find;
 
-/// The pause between two looks at a build. A node also waits about half a second before it reports one.
+/// The pause between two looks at a build.
 const BUILD_PAUSE: Duration = Duration::from_millis(200);
 /// How many consecutive errors end the wait for a build. A node may be restarting, or lack the definition so far.
 const BUILD_ERRORS_MAX: u32 = 25;
@@ -69,11 +69,11 @@ impl Client {
     /// # Errors
     /// An invalid request, or any other error that lasts for several seconds.
     pub async fn wait_for_index(&self, bucket: &Bucket, name: &str) -> Result<(), FindError> {
-        let (probe, mut errors) = (self.find(bucket, name).page_size(1), 0);
+        let (probe, mut errors) = (self.find(bucket, name), 0);
         loop {
-            match probe.candidates().await {
-                Ok(_) => return Ok(()),
-                Err(FindError::IndexBuilding { .. }) => errors = 0,
+            match probe.is_ready().await {
+                Ok(true) => return Ok(()),
+                Ok(false) => errors = 0,
                 Err(error @ FindError::Invalid { .. }) => return Err(error),
                 Err(error) if errors == BUILD_ERRORS_MAX => return Err(error),
                 Err(_) => errors += 1,

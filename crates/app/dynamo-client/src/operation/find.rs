@@ -16,6 +16,8 @@ use crate::version::Version;
 
 /// A page holds the values of all its results, so it is smaller than a page of keys.
 const PAGE_SIZE_DEFAULT: u32 = 100;
+/// After candidates without a result, the next request asks for this many times as many.
+const WIDENING: u32 = 8;
 
 /// A query of a secondary index: pages of objects, ordered by their terms and then by their keys. See
 /// [`Client::find`].
@@ -125,19 +127,38 @@ impl Find {
     /// # Errors
     /// See [`FindError`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<Found>>, FindError> {
+        let mut width = self.limit;
         while !self.ended {
-            let page = self.candidates().await?;
-            let found = self.confirmed(&page).await?;
-            self.search.after = page.next.as_ref().map(|row| page.cursor(row));
-            self.ended = page.next.is_none();
+            let Reply::Candidates(page) = self.ask(width).await? else {
+                return Err(FindError::Unexpected);
+            };
+            let (mut rows, mut found): (Vec<_>, Vec<_>) =
+                self.confirmed(&page).await?.into_iter().unzip();
+            let limit = self.limit as usize;
+            let next = if found.len() > limit {
+                Some(rows.swap_remove(limit - 1))
+            } else {
+                page.next.as_ref()
+            };
+            self.search.after = next.map(|row| page.cursor(row));
+            self.ended = next.is_none();
             if !found.is_empty() {
+                found.truncate(limit);
                 return Ok(Some(found));
             }
+            // Expired values may fill many pages, and each costs a round through most nodes.
+            width = LIST_LIMIT_MAX.min(width * WIDENING);
         }
         Ok(None)
     }
 
-    pub(crate) async fn candidates(&self) -> Result<Candidates, FindError> {
+    /// Whether enough replicas have built the index.
+    pub(crate) async fn is_ready(&self) -> Result<bool, FindError> {
+        let Reply::Indexes(ready) = self.ask(0).await? else { return Err(FindError::Unexpected) };
+        Ok(!ready.is_empty())
+    }
+
+    async fn ask(&self, limit: u32) -> Result<Reply, FindError> {
         // A node's decoder would reject what is too long, and close the link.
         let invalid = |detail: String| FindError::Invalid { reason: Invalid::Option, detail };
         check_name(&self.search.index).map_err(|error| invalid(error.to_string()))?;
@@ -147,22 +168,25 @@ impl Find {
             return Err(invalid("`after` is not the cursor of a query".to_owned()));
         }
         let request = |attempt: Attempt| {
-            let mut request = QueryRequest::new(self.bucket.clone(), search.clone(), self.limit);
+            let mut request = QueryRequest::new(self.bucket.clone(), search.clone(), limit);
             request.options = Options { timeout_ms: Some(attempt.timeout_ms), ..self.options };
             Request::Query(request)
         };
         match self.client.call(self.call.clone(), request).await?.1 {
-            Reply::Candidates(page) => Ok(page),
+            Reply::IndexRefused { reason: IndexRefusal::Cursor, detail } => Err(invalid(detail)),
             Reply::IndexRefused { reason: IndexRefusal::Unknown, detail } => {
                 Err(FindError::UnknownIndex { detail })
             }
             Reply::IndexRefused { detail, .. } => Err(FindError::IndexBuilding { detail }),
-            _ => Err(FindError::Unexpected),
+            reply => Ok(reply),
         }
     }
 
-    /// Gets each candidate, and keeps those that still have their term.
-    async fn confirmed(&self, page: &Candidates) -> Result<Vec<Found>, FindError> {
+    /// Gets each candidate, and keeps those that still have their term, each with its row.
+    async fn confirmed<'a>(
+        &self,
+        page: &'a Candidates,
+    ) -> Result<Vec<(&'a Bytes, Found)>, FindError> {
         let fields = Definition::new(&page.fields).map_err(|_| FindError::Unexpected)?;
         let verifier = Verifier::new(fields, &self.query).map_err(|_| FindError::Unexpected)?;
         let candidates = page.rows.iter().map(|row| {
@@ -177,12 +201,15 @@ impl Find {
         }
         gets = self.call.timeout.into_iter().fold(gets, |gets, timeout| gets.timeout(timeout));
         let answers = gets.answers().await?;
-        let found = candidates.into_iter().zip(answers).filter_map(|((key, candidate), answer)| {
-            let (object, version) = (answer.result, answer.version);
-            let values = object.siblings.iter().map(|sibling| &sibling.value[..]);
-            let is_confirmed = verifier.confirms(candidate.term, values);
-            is_confirmed.then_some(Found { key, term: candidate.scalars, object, version })
-        });
+        let found = page.rows.iter().zip(candidates).zip(answers).filter_map(
+            |((row, (key, candidate)), answer)| {
+                let (object, version) = (answer.result, answer.version);
+                let values = object.siblings.iter().map(|sibling| &sibling.value[..]);
+                let is_confirmed = verifier.confirms(candidate.term, values);
+                is_confirmed
+                    .then_some((row, Found { key, term: candidate.scalars, object, version }))
+            },
+        );
         Ok(found.collect())
     }
 }

@@ -130,6 +130,35 @@ fn a_node_that_missed_writes_and_a_new_definition_causes_no_wrong_result() {
 }
 
 #[test]
+fn one_request_passes_many_expired_values_and_keeps_its_limit() {
+    let cluster = Cluster::start_with_replication(1);
+    let node = cluster.http(1);
+    assert_eq!(create(node, "b", json!(["n"])).status, 200);
+    until("the index is ready", || get(node, "/v1/buckets/b/indexes/i").json()["ready"] == true);
+    for n in 0..43 {
+        let expiry = if n < 40 { "?expiry_ms=1" } else { "" };
+        assert_eq!(
+            send(node, "PUT", &format!("/v1/kv/b/{n}{expiry}"), &json!({ "n": n })).status,
+            204
+        );
+    }
+    until("the values have expired", || get(node, "/v1/kv/b/39").status == 404);
+    let page = send(node, "POST", &format!("/v1/query/b/i?{PATIENT}"), &json!({"limit": 1})).json();
+    assert_eq!(json!([page["objects"][0]["key"], page["objects"][1]]), json!(["40", null]));
+    assert_eq!(find(node, "b", "", json!({"cursor": page["cursor"]})), "41 42");
+
+    with_client(&cluster, async |client| {
+        let mut find = client.find(&Bucket::new("b").unwrap(), "i").page_size(1);
+        let before = cluster.metric(1, "dynamo_queries_coordinated_total");
+        for key in ["40", "41", "42"] {
+            let page = find.next_page().await.unwrap().unwrap();
+            assert_eq!(Vec::from_iter(page.iter().map(|it| it.key.to_string())), [key]);
+        }
+        assert!(cluster.metric(1, "dynamo_queries_coordinated_total") < before + 10);
+    });
+}
+
+#[test]
 fn a_node_without_a_majority_changes_no_index() {
     let mut cluster = Cluster::start(3);
     cluster.kill(2);

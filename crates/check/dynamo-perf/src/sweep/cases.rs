@@ -230,6 +230,7 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (HASH, "list_buckets", "GET /v1/buckets", ""),
     (INDEXED, "put_object", "PUT /v1/kv/BUCKET/KEY", "VALUE"),
     (INDEXED, "query_index", "POST /v1/query/BUCKET/0", r#"{"limit":1000}"#),
+    (INDEXED, "check_index", "GET /v1/buckets/BUCKET/indexes/0", ""),
     (NONE, "list_indexes", "GET /v1/buckets/other/indexes", ""),
     (NONE, "create_index", "PUT /v1/buckets/other/indexes/i", r#"{"fields":["a"]}"#),
     (NONE, "drop_index", "DELETE /v1/buckets/other/indexes/i", ""),

@@ -21,6 +21,10 @@ pub(super) const BLOB_BYTES_MIN: u64 = 4 << 10;
 /// ranges cost time and memory by the square of their number: 500 take about 20 MiB.
 const RANGE_DELETES_MAX: &str = "memtable_max_range_deletions=500";
 
+/// A table is compacted if half of its rows are deletions, in any stretch with this many deletions. A scan steps over
+/// each of them, and they take too little space to cause a compaction otherwise.
+const DELETED_ROWS_MAX: usize = 8192;
+
 /// RocksDB starts a new manifest at this size, or at six times the size of a new one if that is more.
 /// An opening reads the whole manifest, and by default it grows to 1 GiB.
 const MANIFEST_BYTES: usize = 4 << 20;
@@ -195,6 +199,12 @@ impl OpenOptions {
             options.set_enable_blob_gc(false);
             options.set_memtable_prefix_bloom_ratio(BUFFER_FILTER_SHARE);
             options.set_memtable_whole_key_filtering(true);
+        } else {
+            options.add_compact_on_deletion_collector_factory(
+                2 * DELETED_ROWS_MAX,
+                DELETED_ROWS_MAX,
+                0.0,
+            );
         }
         options
     }

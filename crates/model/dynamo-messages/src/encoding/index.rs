@@ -34,6 +34,7 @@ structures! {
     IndexScan {
         operation: OperationId,
         bucket: Bucket,
+        name: Text<TEXT_BYTES_MAX>,
         id: u64,
         range: RowRange,
         partitions: TagRuns,

@@ -56,7 +56,7 @@ numbered! {
     ReplicaState { 1 => Present, 2 => Missing, 3 => Unsure, 4 => Busy, 5 => Unreachable }
     FeedRefusal { 1 => InvalidCursor, 2 => Off, 3 => Lost }
     Order { 1 => Ascending, 2 => Descending }
-    IndexRefusal { 1 => Unknown, 2 => Conflict, 3 => Building }
+    IndexRefusal { 1 => Unknown, 2 => Conflict, 3 => Building, 4 => Cursor }
     RangeRefusal { 1 => IndexBuilding }
     Refusal { 1 => Busy, 2 => NoMember, 3 => OtherRegister }
     Unable { 1 => Busy, 2 => NoLeaf, 3 => Unreadable, 4 => TooLarge, 5 => Duplicates }

@@ -18,7 +18,14 @@ fn index() -> Index {
 pub(crate) fn peer() -> Vec<(&'static str, PeerMessage)> {
     let range = RowRange::new(Order::Descending, "a".into(), "b".into());
     let partitions = vec![(PartitionId(513), RegisterTag(6.try_into().unwrap()))];
-    let scan = IndexScan::new(OperationId(1), (users(), 0x0203), range, partitions, 4, 5);
+    let scan = IndexScan::new(
+        OperationId(1),
+        (users(), "by-city".into(), 0x0203),
+        range,
+        partitions,
+        4,
+        5,
+    );
     let mut reply = IndexScanReply::new(OperationId(1), vec!["ab".into()], Some("ac".into()));
     (reply.refused, reply.lacks_index) = (vec![PartitionId(513)], true);
     vec![

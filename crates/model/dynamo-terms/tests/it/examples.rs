@@ -150,3 +150,11 @@ fn a_shortened_string_is_shown_as_a_prefix_of_its_value() {
     let term = decoded(&["a"], format!(r#"{{"a": "{}"}}"#, "€".repeat(100))).remove(0);
     assert_eq!(term[0].to_string(), format!(r#""{}""#, "€".repeat(85)));
 }
+
+#[test]
+fn the_rows_of_a_value_are_bounded_together_with_their_key() {
+    let value = format!(r#"{{"a": {:?}}}"#, Vec::from_iter(0..200));
+    let check = |key: &[u8]| dynamo_terms::check_size([&index(&["a[]"])], key, value.as_bytes());
+    assert_eq!(check(&[b'k'; 600]), Ok(()));
+    assert_eq!(check(&[b'k'; 700]), Err(TooLarge::Rows(200 * 711)));
+}

@@ -126,6 +126,7 @@ pub struct RangeList {
     ahead_bytes_max: usize,
     found: Found,
     next_row: Option<Bytes>,
+    index_refusals_max: u8,
     done: bool,
     effects: VecDeque<ListEffect>,
 }
@@ -190,6 +191,7 @@ impl RangeList {
             ahead_bytes_max: AHEAD_BYTES_MAX,
             found,
             next_row: None,
+            index_refusals_max: INDEX_REFUSALS_MAX,
             done: false,
             effects: VecDeque::new(),
         };
@@ -214,6 +216,11 @@ impl RangeList {
     pub fn into_rows(self) -> (Vec<Bytes>, Option<Bytes>) {
         let Found::Rows(rows) = self.found else { return (Vec::new(), None) };
         (rows, self.next_row)
+    }
+
+    /// Makes the page give up on a node as soon as that reports an incomplete index.
+    pub fn expect_long_builds(&mut self) {
+        self.index_refusals_max = 1;
     }
 
     /// The rows of a range that lie beyond the frontier.
@@ -272,7 +279,7 @@ impl RangeList {
         }
         work.index_refusals =
             if reply.lacks_index { work.index_refusals.saturating_add(1) } else { 0 };
-        if work.index_refusals >= INDEX_REFUSALS_MAX {
+        if work.index_refusals >= self.index_refusals_max {
             self.scans.iter_mut().for_each(|scan| scan.lost(question.node));
             return self.advance();
         }

@@ -52,6 +52,7 @@ pub(crate) struct HolderState {
     ledgers: Option<LedgerNames>,
     /// For each connected home: the fingerprint of the bucket settings when it was last sent them.
     told_settings: BTreeMap<NodeId, u128>,
+    recent_rows: queries::RecentRows,
     has_backward_scans: bool,
 }
 

@@ -435,7 +435,7 @@ impl Node {
     }
 
     /// Whether this node has caught up with the replicas that it reaches. It has tried its peers and reaches
-    /// one, all its copies count in quorums, and it has compared them with each connected replica.
+    /// one, all its copies and indexes count in quorums, and it has compared them with each connected replica.
     #[must_use]
     pub fn has_caught_up(&self) -> bool {
         let is_alone = self.membership.other_members().next().is_none();
@@ -445,6 +445,7 @@ impl Node {
             || self.registers.involving(self.base.here).next().is_some();
         !self.is_starting()
             && knows_its_partitions
+            && self.index_builds().next().is_none()
             && (is_alone || !self.membership.connected(&self.base).is_empty())
             && self.incomplete_copies().chain(self.forgotten_promises()).next().is_none()
             && self.uncompared_partitions() == 0

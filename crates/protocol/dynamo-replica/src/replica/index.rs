@@ -81,6 +81,11 @@ pub struct IndexPage {
 }
 
 impl Index {
+    /// Whether the page under way builds this secondary index.
+    fn is_page_for(&self, id: &rows::IndexId) -> bool {
+        matches!(&self.step, Some(Step::Secondary(step)) if step.serves(id))
+    }
+
     pub(super) fn recover(format: Format, recovered: &Recovered) -> Self {
         let row = |key: Bytes| recovered.meta.iter().find(|(found, _)| *found == key);
         let build = |order: IndexOrder| {
@@ -283,9 +288,9 @@ impl Replica {
     }
 
     /// Whether the step may pass over rows that cannot be read. The build of a secondary index may not, because the
-    /// records of those names may be intact.
+    /// records of those names may be intact, unless it reads the records themselves.
     pub fn may_skip_unreadable_rows(&self) -> bool {
-        !matches!(self.index.step, Some(Step::Secondary(_)))
+        !matches!(&self.index.step, Some(Step::Secondary(step)) if !step.reads_records)
     }
 
     /// Stores what follows from the rows of a step.

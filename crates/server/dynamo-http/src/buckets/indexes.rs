@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use dynamo_json::IndexBody;
-use dynamo_messages::index::{Index, IndexRefusal};
+use dynamo_messages::index::{Index, IndexRefusal, QueryRequest, Search};
 use dynamo_messages::{Reply, Request as StoreRequest};
 use dynamo_terms::Definition;
 use dynamo_types::Bucket;
@@ -50,6 +50,34 @@ pub(crate) async fn list(
     let bucket = target::bucket(path, "/v1/buckets/")?;
     Query::parse(uri.query())?.finish()?;
     respond(&state, StoreRequest::ListIndexes { bucket: Some(bucket) }).await
+}
+
+/// Whether queries of an index work.
+#[derive(Serialize, ToSchema)]
+struct Readiness {
+    /// False while too many replicas are building the index.
+    ready: bool,
+}
+
+/// Check whether an index is ready
+///
+/// It contacts most nodes, as a query does.
+#[utoipa::path(
+    get, path = "/v1/buckets/{bucket}/indexes/{index}", operation_id = "check_index", tag = "indexes",
+    params(InPlainBucket, OfIndex),
+    responses(
+        (status = 200, description = "The index exists.", body = Readiness),
+        (status = 404, description = "The bucket has no such index."),
+    ),
+)]
+pub(crate) async fn check(
+    State(state): State<Arc<HttpState>>,
+    uri: Uri,
+) -> Result<Response<Body>, Problem> {
+    let (bucket, name) = target::index(uri.path(), "/v1/buckets/", "/indexes/")?;
+    Query::parse(uri.query())?.finish()?;
+    let probe = QueryRequest::new(bucket, Search::new(name, bytes::Bytes::new()), 0);
+    Ok(json(&Readiness { ready: !ask(&state, StoreRequest::Query(probe)).await?.is_empty() }))
 }
 
 /// Create an index

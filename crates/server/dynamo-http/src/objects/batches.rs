@@ -58,6 +58,11 @@ impl Deadline {
         Options { timeout_ms: Some(milliseconds(self.timeout / 2)), ..options }
     }
 
+    /// Whether a further listing and its first gets would end in time.
+    pub(super) fn has_time_for_listing(self, state: &HttpState) -> bool {
+        self.remaining(state).is_some_and(|left| left >= self.timeout / 2 + self.batch_time_min())
+    }
+
     /// The time for the next batch, or `None` if its requests would probably time out.
     pub(super) fn remaining(self, state: &HttpState) -> Option<Duration> {
         let elapsed = state.clock.monotonic().saturating_since(self.began);
@@ -130,7 +135,7 @@ impl Reads {
             let encoded = encode(&state.door, &mut writer, batch).await;
             let has_time = self.deadline.remaining(state).is_some();
             match encoded.err().map(Problem::from).or(failure) {
-                None if room > 0 && has_time => {}
+                None if room > 0 && has_time && !writer.is_full() => {}
                 Some(problem) if writer.handled() == 0 => {
                     if count == 1 || !has_time || !problem.kind.status().is_server_error() {
                         return Err(problem);

@@ -178,6 +178,8 @@ pub(super) struct ObjectsWriter {
     keys: Elements,
     objects: Elements,
     handled: usize,
+    /// For a query: how many more results the page may have.
+    room: Option<u32>,
 }
 
 impl ObjectsWriter {
@@ -187,8 +189,8 @@ impl ObjectsWriter {
     }
 
     /// A writer that omits the objects which lack the term of their row.
-    pub(super) fn for_query(verifier: Verifier, rows: Vec<Bytes>) -> Self {
-        Self { candidates: Some((verifier, rows)), ..Self::default() }
+    pub(super) fn for_query(verifier: Verifier, rows: Vec<Bytes>, limit: u32) -> Self {
+        Self { candidates: Some((verifier, rows)), room: Some(limit), ..Self::default() }
     }
 
     /// The number of keys that were written or omitted.
@@ -196,8 +198,19 @@ impl ObjectsWriter {
         self.handled
     }
 
-    /// Adds an object. If there is no memory for it, the response stays unchanged.
+    pub(super) fn is_empty(&self) -> bool {
+        self.objects.chunks.is_empty() && self.objects.tail.is_empty()
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.room == Some(0)
+    }
+
+    /// Adds an object. If the page is full or there is no memory for it, the response stays unchanged.
     pub(super) fn push(&mut self, door: &Door, found: &Found) -> Result<(), NoRoom> {
+        if self.is_full() {
+            return Ok(());
+        }
         let term = match &self.candidates {
             Some((verifier, rows)) => found.confirmed_term(verifier, &rows[self.handled]),
             None => (!self.is_listing || found.has_value()).then(Vec::new),
@@ -220,6 +233,7 @@ impl ObjectsWriter {
             };
             self.keys.seal_if_large(keys);
             self.objects.seal_if_large(objects);
+            self.room = self.room.map(|room| room - 1);
         }
         self.handled += 1;
         Ok(())

@@ -9,7 +9,7 @@ use axum::extract::State;
 use bytes::Bytes;
 use dynamo_messages::index::{Candidates, QueryRequest, Search};
 use dynamo_messages::range::Order;
-use dynamo_messages::{Reply, Request as StoreRequest};
+use dynamo_messages::{Options, Reply, Request as StoreRequest};
 use dynamo_terms::{Definition, Scalar, Verifier};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Key};
@@ -34,6 +34,9 @@ use crate::target::{self, LIST_LIMIT_DEFAULT, Query};
 /// Enough for the longest strings with an escape for each byte, and the longest cursor.
 const BODY_BYTES_MAX: usize = 16 << 10;
 
+/// After candidates without a result, the next round takes this many times as many.
+const WIDENING: u32 = 8;
+
 /// The conditions of a query. The bounds apply to the first field that `equal` leaves open, and match only their
 /// own type.
 // Scalars keep their text, so that they are read exactly like the fields of a value.
@@ -53,7 +56,7 @@ struct QueryBody {
     prefix: Option<Box<RawValue>>,
     #[schema(inline)]
     order: Option<OrderName>,
-    /// The candidates that a page checks; 100 by default.
+    /// The most results of a page; 100 by default.
     #[schema(minimum = 1, maximum = 1000)]
     limit: Option<u32>,
     /// The `cursor` of the previous page. Repeat the other fields.
@@ -123,6 +126,31 @@ pub(crate) async fn query(
     let conditions = body.conditions()?;
     let (mut request, scope) = body.request(bucket.clone(), name, &conditions)?;
     let reads = Reads::after_listing(bucket, options, Deadline::new(&state, options));
+    let limit = request.limit;
+    let (mut writer, mut next) =
+        page(&state, &reads, (&request, options), &conditions, limit).await?;
+    // Expired values may fill many pages, and each costs a round through most nodes. So look further at once.
+    while writer.is_empty() && next.is_some() && reads.deadline.has_time_for_listing(&state) {
+        request.search.after.clone_from(&next);
+        request.limit = LIST_LIMIT_MAX.min(request.limit * WIDENING);
+        match page(&state, &reads, (&request, options), &conditions, limit).await {
+            Ok(further) => (writer, next) = further,
+            // The client's next request begins here, and reports a lasting failure.
+            Err(_) => break,
+        }
+    }
+    Ok(json_response(writer.finish_query(next.map(|cursor| scope.cursor(&cursor)))))
+}
+
+/// Checks one page of candidates. Returns at most `limit` results, and the cursor after them.
+async fn page(
+    state: &HttpState,
+    reads: &Reads,
+    (request, options): (&QueryRequest, Options),
+    conditions: &dynamo_terms::Query,
+    limit: u32,
+) -> Result<(ObjectsWriter, Option<Bytes>), Problem> {
+    let mut request = request.clone();
     request.options = reads.deadline.for_listing(options);
     let page = match state.ask(StoreRequest::Query(request)).await? {
         Reply::Candidates(page) => page,
@@ -130,13 +158,13 @@ pub(crate) async fn query(
         other => return Err(unexpected(other)),
     };
     let internal = || Problem::new(ProblemKind::Internal, "the candidates do not fit the query");
-    let (verifier, keys) = keys_of(&page, &conditions).ok_or_else(internal)?;
+    let (verifier, keys) = keys_of(&page, conditions).ok_or_else(internal)?;
     let _memory = state.door.reserve_request(page.rows.iter().map(Bytes::len).sum())?;
-    let writer = ObjectsWriter::for_query(verifier, page.rows.clone());
-    let writer = reads.run(&state, &keys, writer).await?;
+    let writer = ObjectsWriter::for_query(verifier, page.rows.clone(), limit);
+    let writer = reads.run(state, &keys, writer).await?;
     let (handled, unread) = page.rows.split_at(writer.handled());
     let next = if unread.is_empty() { page.next.as_ref() } else { handled.last() };
-    Ok(json_response(writer.finish_query(next.map(|row| scope.cursor(&page.cursor(row))))))
+    Ok((writer, next.map(|row| page.cursor(row))))
 }
 
 impl QueryBody {

@@ -59,7 +59,7 @@ impl Notices {
             tracing::warn!(
                 values,
                 "a secondary index leaves out values that are too large for it, so its queries do not \
-                 find them: write them again with at most 1 MiB, and 256 elements in an indexed array"
+                 find them: write them again within the limits that the manual gives for indexes"
             );
         }
         self.standing.set_replication(node.replication());

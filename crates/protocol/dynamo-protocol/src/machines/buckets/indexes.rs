@@ -38,10 +38,11 @@ impl BucketsState {
     pub(crate) fn check_indexable<'a>(
         &self,
         bucket: &Bucket,
-        mut values: impl Iterator<Item = &'a Bytes>,
+        mut values: impl Iterator<Item = (&'a [u8], &'a Bytes)>,
     ) -> Result<(), Failure> {
         let Some(indexes) = self.table.indexes(bucket) else { return Ok(()) };
-        let checked = values.try_for_each(|value| check_size(indexes.iter().map(|it| it.1), value));
+        let checked = values
+            .try_for_each(|(key, value)| check_size(indexes.iter().map(|it| it.1), key, value));
         let detail = |error| format!("in {bucket}, {error}; to store this value, drop the index");
         checked.map_err(|error| invalid(Invalid::ValueTooLarge, detail(error)))
     }

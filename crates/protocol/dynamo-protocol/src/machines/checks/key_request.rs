@@ -105,10 +105,12 @@ impl KeyRequest {
         &transaction.operations
     }
 
-    /// The value of a put, or the values of a commit.
-    pub(crate) fn values(&self) -> impl Iterator<Item = &Bytes> {
+    /// The key and the value of a put, or those of a commit.
+    pub(crate) fn values(&self) -> impl Iterator<Item = (&[u8], &Bytes)> {
         self.operations().iter().filter_map(|operation| match &operation.action {
-            Action::Put { content: Content::Value { bytes, .. }, .. } => Some(bytes),
+            Action::Put { content: Content::Value { bytes, .. }, .. } => {
+                Some((&operation.name.key.as_bytes()[..], bytes))
+            }
             _ => None,
         })
     }

@@ -1,18 +1,20 @@
 //! Scans this node's rows of a secondary index for a query. It loads no records.
 
 use alloc::boxed::Box;
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 
 use bytes::Bytes;
 use dynamo_ledger::Version;
 use dynamo_messages::PeerMessage;
-use dynamo_messages::index::{IndexScan, IndexScanReply, RowRange, SCANNED_ROWS_MAX};
+use dynamo_messages::index::{IndexScan, IndexScanReply, RowRange};
 use dynamo_messages::range::Order;
 use dynamo_replica::IndexId;
-use dynamo_terms::{Definition, terms};
+use dynamo_terms::{Definition, terms_of_object};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Key, NodeId, PartitionId, Position};
-use dynamo_versioning::Content;
+use dynamo_versioning::{Content, Dot};
 
 use super::scan_answers::{PAGE_ROWS, REPLY_BYTES_MAX, ScanAnswer};
 use super::walks::{Wait, Walk};
@@ -20,8 +22,27 @@ use super::{Asker, Holder};
 use crate::effect::{Column, Lane};
 use crate::machines::base::Page;
 
-/// The rows that an answer takes from ledgers, beside those of a full page. Their bytes are bounded likewise.
-const UNPUBLISHED_MAX: usize = SCANNED_ROWS_MAX - LIST_LIMIT_MAX as usize;
+/// The unpublished values whose rows stay in memory: two full commits, or at most 8 MiB.
+const RECENT_MAX: usize = 64;
+
+/// The rows of the latest unpublished values, so that concurrent queries do not each parse them.
+#[derive(Debug, Default)]
+pub(super) struct RecentRows(VecDeque<((Position, Dot, u64), Vec<Bytes>)>);
+
+impl RecentRows {
+    fn rows_of(&mut self, version: &Version, (hash, fields): (u64, &Definition)) -> &[Bytes] {
+        let Content::Value { bytes, .. } = &version.sibling().content else { return &[] };
+        let name = (Position::of_object(version.name()), version.sibling().dot, hash);
+        let at = self.0.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
+            let key = version.name().key.as_bytes();
+            let terms = terms_of_object([fields], key, bytes).into_iter().flatten().flatten();
+            self.0.truncate(RECENT_MAX - 1);
+            self.0.push_front((name, terms.map(|term| [&term[..], key].concat().into()).collect()));
+            0
+        });
+        &self.0[at].1
+    }
+}
 
 /// A scan of an index in progress.
 #[derive(Debug)]
@@ -34,28 +55,46 @@ pub(super) struct QueryWalk {
     reply_bytes: usize,
     /// The rows that are not examined yet; `None` at the end of the range.
     remaining: Option<RowRange>,
-    /// The rows of values that only ledgers hold, wherever they lie in the range.
+    /// The first rows of values that only ledgers hold, in the order of the range.
     unpublished: Vec<Bytes>,
+    /// The last of those, if there are more than an answer takes. The answer then ends at this row.
+    unpublished_until: Option<Bytes>,
+    order: Order,
     /// The size of the next read.
     page_rows: u32,
 }
 
 impl QueryWalk {
-    /// Takes the unpublished values of a partition. It refuses the partition if they are unknown, or too many.
-    pub(super) fn add_unpublished(&mut self, id: PartitionId, values: Option<Vec<Version>>) {
+    /// Takes the unpublished values of a partition. It refuses the partition if they are unknown.
+    pub(super) fn add_unpublished(
+        &mut self,
+        id: PartitionId,
+        values: Option<Vec<Version>>,
+        recent: &mut RecentRows,
+    ) {
         let (Some((fields, _)), Some(range)) = (&self.index, &self.remaining) else { return };
         let is_wanted =
             |it: &&Version| it.name().bucket == self.id.bucket && self.answer.covers(id);
-        let known = self.unpublished.len();
         for version in values.iter().flatten().filter(is_wanted) {
-            let Content::Value { bytes, .. } = &version.sibling().content else { continue };
-            let row = |term: Vec<u8>| [&term[..], version.name().key.as_bytes()].concat().into();
-            let rows = terms([fields], bytes).into_iter().flatten().flatten().map(row);
-            self.unpublished.extend(rows.filter(|row: &Bytes| range.contains(row)));
+            let rows = recent.rows_of(version, (self.id.hash, fields));
+            let until = self.unpublished_until.as_ref();
+            let is_wanted = |row: &&Bytes| {
+                range.contains(row) && until.is_none_or(|it| in_order(self.order, row, it).is_le())
+            };
+            self.unpublished.extend(rows.iter().filter(is_wanted).cloned());
         }
-        let bytes: usize = self.unpublished.iter().map(Bytes::len).sum();
-        if values.is_none() || self.unpublished.len() > UNPUBLISHED_MAX || bytes > REPLY_BYTES_MAX {
-            self.unpublished.truncate(known);
+        self.unpublished.sort_unstable_by(|one, other| in_order(self.order, one, other));
+        let mut bytes = 0;
+        let fitting = self.unpublished.iter().take(LIST_LIMIT_MAX as usize).take_while(|row| {
+            bytes += row.len();
+            bytes <= REPLY_BYTES_MAX
+        });
+        let count = fitting.count();
+        if count < self.unpublished.len() {
+            self.unpublished.truncate(count);
+            self.unpublished_until = self.unpublished.last().cloned();
+        }
+        if values.is_none() {
             self.answer.refuse(|(asked, _)| *asked == id);
         }
     }
@@ -74,6 +113,10 @@ impl QueryWalk {
     }
 }
 
+fn in_order(order: Order, one: &Bytes, other: &Bytes) -> Ordering {
+    if order == Order::Descending { other.cmp(one) } else { one.cmp(other) }
+}
+
 impl Holder<'_> {
     /// Asks a node, which may be this one, for rows of an index.
     pub(crate) fn ask_for_rows(&mut self, to: NodeId, question: IndexScan) {
@@ -89,10 +132,14 @@ impl Holder<'_> {
     }
 
     fn begin_query(&mut self, asker: Asker, question: IndexScan) {
-        let IndexScan { operation, bucket, id, range, partitions, limit, remaining_ms, .. } =
-            question;
+        let IndexScan {
+            operation, bucket, name, id, range, partitions, limit, remaining_ms, ..
+        } = question;
         let (id, limit) = (IndexId { bucket, hash: id }, limit.clamp(1, LIST_LIMIT_MAX));
-        let index = self.base.replica.complete_index(&id).map(|(it, at)| (it.clone(), at));
+        // The coordinator may have missed that the name now belongs to other fields.
+        let named = self.buckets.table().indexes(&id.bucket).and_then(|it| it.get(&name));
+        let index = self.base.replica.complete_index(&id).filter(|(it, _)| Some(*it) == named);
+        let index = index.map(|(it, at)| (it.clone(), at));
         let mut answer = self.begin_answer(asker, partitions, limit, remaining_ms);
         answer.is_over =
             answer.partitions.is_empty() || index.is_none() || !self.state.can_scan(range.order);
@@ -105,8 +152,10 @@ impl Holder<'_> {
             answer,
             reply: IndexScanReply::new(operation, Vec::new(), None),
             reply_bytes: 0,
+            order: range.order,
             remaining: Some(range),
             unpublished: Vec::new(),
+            unpublished_until: None,
             page_rows: u32::try_from(rows).unwrap_or(u32::MAX).clamp(1, PAGE_ROWS),
         });
         let first = walk.next_page();
@@ -154,6 +203,7 @@ impl Holder<'_> {
 
     /// Returns the answer if this node has asked itself.
     pub(super) fn answer_query(&mut self, walk: QueryWalk) -> Option<IndexScanReply> {
+        let (until, order) = (walk.unpublished_until, walk.order);
         let QueryWalk { id, index, mut answer, mut reply, remaining, unpublished, .. } = walk;
         self.refuse_unfit(&mut answer);
         let generation = self.base.replica.complete_index(&id).map(|(_, generation)| generation);
@@ -162,6 +212,13 @@ impl Holder<'_> {
         answer.refuse(|_| reply.lacks_index || remaining.is_some() && reply.stopped_at.is_none());
         let is_passed = |row: &Bytes| remaining.as_ref().is_none_or(|range| !range.contains(row));
         reply.rows.extend(unpublished.into_iter().filter(is_passed));
+        if let Some(until) = until {
+            let is_beyond = |row: &Bytes| in_order(order, row, &until).is_gt();
+            reply.rows.retain(|row| !is_beyond(row));
+            if remaining.is_none() || reply.stopped_at.as_ref().is_some_and(is_beyond) {
+                reply.stopped_at = Some(until);
+            }
+        }
         let asker = answer.asker;
         (_, reply.refused) = answer.finish(|_| false);
         let Asker::Peer(node) = asker else { return Some(reply) };

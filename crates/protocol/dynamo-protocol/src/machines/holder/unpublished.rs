@@ -96,7 +96,9 @@ impl Holder<'_> {
             match &mut ledgers.walk {
                 Walk::Scan(scan) => scan.add_unpublished(id, values),
                 Walk::Range(range) => range.add_unpublished(id, values),
-                Walk::Query(query) => query.add_unpublished(id, values),
+                Walk::Query(query) => {
+                    query.add_unpublished(id, values, &mut self.state.recent_rows)
+                }
                 Walk::Census(census) => census.count_unpublished(id, values),
                 Walk::Ledgers(_) => unreachable!("ledgers are read for a scan or a census"),
             }

@@ -29,7 +29,7 @@ use dynamo_types::{
 };
 use dynamo_versioning::Content;
 
-use super::queries::{self, Rows};
+use super::queries::Rows;
 use super::{Listings, Operation, values};
 use crate::effect::Lane;
 use crate::event::ClientId;
@@ -249,7 +249,11 @@ impl Listings<'_> {
             }
             ListPurpose::AnswerQuery(_, rows) => {
                 let (plan, groups, tags) = grouped(plan);
-                (AnyList::Range(RangeList::of_rows(plan, groups, rows.range.order, r)), tags)
+                let mut list = RangeList::of_rows(plan, groups, rows.range.order, r);
+                if !rows.is_young {
+                    list.expect_long_builds();
+                }
+                (AnyList::Range(list), tags)
             }
             _ => {
                 plan.partitions =
@@ -424,7 +428,7 @@ impl Listings<'_> {
                 };
                 let reply = match outcome {
                     Ok(_) => rows.page(range.into_rows()),
-                    Err(_) if is_index_missing => queries::still_building(),
+                    Err(_) if is_index_missing => rows.still_building(),
                     Err(failure) => Reply::Failed(failure),
                 };
                 self.base.reply(client, reply);
@@ -463,7 +467,10 @@ impl Listings<'_> {
         let partitions: Vec<_> = question.partitions.iter().map(tagged).collect();
         if let AnyList::Range(range) = &list.machine {
             if let ListPurpose::AnswerQuery(_, rows) = &listing.purpose {
-                let (index, rows) = ((bucket, rows.id), range.remaining_rows(rows.range.clone()));
+                let (index, rows) = (
+                    (bucket, rows.name.clone(), rows.id),
+                    range.remaining_rows(rows.range.clone()),
+                );
                 let scan = IndexScan::new(operation, index, rows, partitions, limit, remaining_ms);
                 return self.holder().ask_for_rows(node, scan);
             }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_messages::index::{
-    Candidates, INDEXES_FROM, IndexRefusal, QueryRequest, ROW_BYTES_MAX, RowRange,
+    Candidates, INDEXES_FROM, Index, IndexRefusal, QueryRequest, ROW_BYTES_MAX, RowRange,
 };
 use dynamo_messages::{Failure, Invalid, Reply};
 use dynamo_replica::IndexId;
@@ -16,17 +16,37 @@ use super::{ListPurpose, Listings};
 use crate::event::ClientId;
 use crate::machines::base::invalid;
 
+/// For this long after its creation, a query waits for an index, because a small bucket is indexed by then. Later
+/// queries fail at once, or they would use up a client's connections during a long build.
+const YOUNG_MICROSECONDS: u64 = 2_000_000;
+
 /// The rows that a query lists.
 #[derive(Debug)]
 pub(crate) struct Rows {
+    pub(super) name: String,
     pub(super) id: u64,
     pub(super) range: RowRange,
+    pub(super) is_young: bool,
     fields: Vec<String>,
+    /// The index, if the client asks only whether it is ready.
+    probed: Option<Index>,
 }
 
 impl Rows {
     pub(super) fn page(self, (rows, next): (Vec<Bytes>, Option<Bytes>)) -> Reply {
-        Reply::Candidates(Candidates::new(self.fields, self.id, rows, next))
+        match self.probed {
+            Some(index) => Reply::Indexes(Vec::from([index])),
+            None => Reply::Candidates(Candidates::new(self.fields, self.id, rows, next)),
+        }
+    }
+
+    /// The reply if too many replicas lack the index.
+    pub(super) fn still_building(self) -> Reply {
+        if self.probed.is_some() {
+            return Reply::Indexes(Vec::new());
+        }
+        let detail = "too many replicas are still building this index; retry later".into();
+        Reply::IndexRefused { reason: IndexRefusal::Building, detail }
     }
 }
 
@@ -55,20 +75,24 @@ impl Listings<'_> {
         let id = IndexId::of(&bucket, fields).hash;
         if let Some(cursor) = &search.after {
             let is_row = |row: &&[u8]| row.len() < ROW_BYTES_MAX && fields.split(row).is_some();
-            let row = cursor.strip_prefix(&id.to_be_bytes()).filter(is_row);
-            let detail = "the cursor belongs to an index of other fields; begin the query again";
-            range.pass(row.ok_or_else(|| refuse(detail.into()))?);
+            let Some(row) = cursor.strip_prefix(&id.to_be_bytes()).filter(is_row) else {
+                let detail =
+                    "the cursor belongs to an index of other fields; begin the query again".into();
+                return Ok(Some(Reply::IndexRefused { reason: IndexRefusal::Cursor, detail }));
+            };
+            range.pass(row);
         }
-        let rows = Rows { id, range, fields: fields.fields().map(String::from).collect() };
+        let created =
+            self.buckets.table().indexes(&bucket).and_then(|it| it.created_at(&search.index));
+        let is_young =
+            created.is_some_and(|at| self.base.now.wall.0.abs_diff(at) < YOUNG_MICROSECONDS);
+        let fields = Vec::from_iter(fields.fields().map(String::from));
+        let probed =
+            (limit == 0).then(|| Index::new(bucket.clone(), search.index.clone(), fields.clone()));
+        let rows = Rows { name: search.index, id, range, is_young, fields, probed };
         let purpose = ListPurpose::AnswerQuery(client, rows);
-        self.list_requested(purpose, bucket, None, Bytes::new(), limit, options)?;
+        self.list_requested(purpose, bucket, None, Bytes::new(), limit.max(1), options)?;
         self.base.counters.queries_coordinated += 1;
         Ok(None)
     }
-}
-
-/// The reply if too many replicas lack the index.
-pub(super) fn still_building() -> Reply {
-    let detail = "too many replicas are still building this index; retry later".into();
-    Reply::IndexRefused { reason: IndexRefusal::Building, detail }
 }

@@ -7,7 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_terms::terms;
+use dynamo_terms::terms_of_object;
 use dynamo_types::{ObjectName, PartitionId, Position};
 
 use super::mark;
@@ -20,6 +20,8 @@ use crate::rows::{self, HEAD_VALUE_BYTES_MIN, HEADS_FROM, IndexBuild, IndexId, I
 /// The small records of a page that are looked up, and likewise the large ones. A lost block of the index
 /// holds a hundred rows, so one pass of the scrub will probably notice it.
 const CHECKS_MAX: usize = 16;
+/// Spreads consecutive numbers evenly: 2^64 divided by the golden ratio.
+const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
 /// The bytes of a page's values that are parsed to look up their terms: about half a millisecond.
 const PARSED_BYTES_MAX: usize = 64 << 10;
 
@@ -33,6 +35,8 @@ enum Source {
 
 #[derive(Debug, Default)]
 pub(super) struct Check {
+    /// Counts the pages.
+    turn: u64,
     /// Lookups in progress, with the partition's `revision` at which their records existed.
     lookups: BTreeMap<LoadId, (Source, Position, u64)>,
     /// The correct index values of the page's large and sampled records. A record leaves this map when its
@@ -67,6 +71,7 @@ impl Replica {
             self.note_expected_value(row);
         }
         let mut unparsed = PARSED_BYTES_MAX;
+        self.index.check.turn += 1;
         for row in sample(&large, pages).chain(sample(&small, pages)) {
             let Some((position, name)) = rows::parse_object_key(&row.key) else { continue };
             let names = orders.iter().map(|it| (Source::Names(*it), it.row_key(position, &name)));
@@ -92,9 +97,17 @@ impl Replica {
         let value = stored.as_ref().and_then(|it| values_of(it.record.siblings()).next());
         let Some(value) = value.filter(|value| value.len() <= *unparsed) else { return Vec::new() };
         *unparsed -= value.len();
-        let found = terms(complete.iter().map(|(_, (fields, _))| *fields), value);
+        let found = terms_of_object(
+            complete.iter().map(|(_, (fields, _))| *fields),
+            name.key.as_bytes(),
+            value,
+        );
+        // Each pass looks up another element of an array, so that it finds a damaged block of any rows.
+        let choice = (self.index.check.turn.wrapping_mul(GOLDEN_RATIO) >> 32) as usize;
         let rows = complete.into_iter().zip(found).filter_map(|((id, (_, generation)), terms)| {
-            let key = id.row_key(&[terms.ok()?.first()?, name.key.as_bytes()]);
+            let terms = terms.ok()?;
+            let term = terms.iter().nth(choice.checked_rem(terms.len())?)?;
+            let key = id.row_key(&[term, name.key.as_bytes()]);
             Some((Source::Terms(id.clone(), generation), key))
         });
         rows.collect()

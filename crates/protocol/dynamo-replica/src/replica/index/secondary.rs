@@ -37,6 +37,10 @@ const RECORD_BYTES_MIN: u32 = LOADING_BYTES_MAX / 32;
 /// get this many steps between two of its attempts.
 const STEPS_AFTER_FAILURE: u8 = u8::MAX;
 
+/// After this many unreadable pages of names, a build finds its keys by scanning the records of all buckets. A damaged
+/// block stays unreadable until a compaction meets it, even if its rows are written again.
+const UNREAD_PAGES_MAX: u8 = 3;
+
 /// All secondary indexes that are defined or have a marker.
 #[derive(Debug, Default)]
 pub(in crate::replica) struct Secondaries {
@@ -54,6 +58,8 @@ struct Secondary {
     generation: u64,
     /// How many more steps the build leaves to other work, because its last page has not succeeded.
     sits_out: u8,
+    /// How often in a row the build has begun a page of names without getting it.
+    unread_pages: u8,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,17 +71,19 @@ enum State {
     Dropping,
 }
 
-/// The step of one index that is under way.
+/// The step that is under way.
 #[derive(Debug)]
 pub(super) struct SecondaryStep {
-    id: IndexId,
-    generation: u64,
+    /// The index, with its generation. A page also serves the bucket's other builds that stand within it.
+    indexes: Vec<(IndexId, u64)>,
     /// The state once the step is stored; `None` if the step removes the index.
     next: Option<State>,
     /// The keys of the page that are not submitted yet, each with the bytes that it counts as.
     waiting: VecDeque<(Position, ObjectName, u32)>,
     loading_bytes: u32,
     has_failed: bool,
+    /// Whether the page consists of records, instead of names.
+    pub(super) reads_records: bool,
     /// The keys are submitted in waves. This row begins the current one, unless that is the page's first.
     wave: Option<Bytes>,
 }
@@ -85,7 +93,14 @@ impl Secondaries {
         let found = recovered.meta.iter().filter_map(|(key, value)| {
             let marker = value.as_ref().and_then(decode_marker);
             let (fields, state) = marker.map_or((None, State::Dropping), |it| (Some(it.0), it.1));
-            let index = Secondary { fields, is_defined: false, state, generation: 0, sits_out: 0 };
+            let index = Secondary {
+                fields,
+                is_defined: false,
+                state,
+                generation: 0,
+                sits_out: 0,
+                unread_pages: 0,
+            };
             Some((IndexId::parse_marker_key(key)?, index))
         });
         Self { all: found.collect(), last_generation: 0 }
@@ -202,6 +217,7 @@ impl Replica {
                     state: State::Starting,
                     generation,
                     sits_out: 0,
+                    unread_pages: 0,
                 }
             });
             (index.fields, index.is_defined) = (Some(fields.clone()), true);
@@ -278,11 +294,19 @@ impl Replica {
         let turn = (self.index.step_number as usize).checked_rem(building.len())?;
         let (id, before, index) = building.swap_remove(turn);
         index.sits_out = STEPS_AFTER_FAILURE;
-        let (first, end) = index_range(&id.bucket, Position(0), None);
-        let range = (first.max(before), end);
-        self.index.step = Some(Step::Secondary(SecondaryStep::new(id, index, None)));
+        let mut step = SecondaryStep::new(id, index, None);
+        step.reads_records = index.unread_pages == UNREAD_PAGES_MAX;
+        let (column, range) = if step.reads_records {
+            let position = rows::index::position_in_index_key(&before).unwrap_or(Position(0));
+            (Column::Objects, (Bytes::copy_from_slice(&position.0.to_be_bytes()), None))
+        } else {
+            index.unread_pages += 1;
+            let (first, end) = index_range(&id.bucket, Position(0), None);
+            (Column::Meta, (first.max(before), end))
+        };
+        self.index.step = Some(Step::Secondary(step));
         self.index.step_number += 1;
-        Some(IndexPage { step: self.index.step_number, column: Column::Meta, range })
+        Some(IndexPage { step: self.index.step_number, column, range })
     }
 
     /// Passes a page of names to their slots. `next` is the row at which the following page begins.
@@ -293,26 +317,29 @@ impl Replica {
         mut next: Option<Bytes>,
         counters: &mut Counters,
     ) {
-        let mut page_bytes = 0;
-        for row in page {
-            // The background budget charges by the page, and a drop waits for its end.
-            if page_bytes >= LOADING_BYTES_MAX {
-                next = Some(row.key.clone());
-                break;
+        let (id, _) = step.indexes[0].clone();
+        if step.reads_records {
+            next = step.take_records(&id.bucket, page).filter(|_| next.is_some());
+        } else {
+            self.index.secondaries.all.entry(id.clone()).and_modify(|it| it.unread_pages = 0);
+            match step.take_names(page) {
+                Ok(first_left) => next = first_left.or(next),
+                Err(damaged) => {
+                    return self.found_damaged_name(IndexOrder::Ring, damaged, counters);
+                }
             }
-            let Some(((position, name), value)) =
-                rows::parse_index_key(&row.key).zip(row.value.as_ref())
-            else {
-                return self.found_damaged_name(IndexOrder::Ring, row.key.clone(), counters);
-            };
-            let bytes = Head::decode(value).map_or(0, |head| head.record_bytes);
-            page_bytes = bytes.saturating_add(page_bytes);
-            let bytes = bytes.clamp(RECORD_BYTES_MIN, LOADING_BYTES_MAX);
-            step.waiting.push_back((position, name.detached(), bytes));
         }
         counters.secondary_index_keys_built += step.waiting.len() as u64;
         if planted(PlantedBug::BuildSkipsBusySlots) {
             step.waiting.retain(|(position, ..)| !self.is_changing(*position));
+        }
+        let secondaries = &self.index.secondaries;
+        if let Some(State::Building(first)) = secondaries.all.get(&id).map(|it| &it.state) {
+            let is_within = |row| first <= row && next.as_ref().is_none_or(|next| row < next);
+            let others = secondaries.of(&id.bucket).filter(|(other, index)| {
+                **other != id && matches!(&index.state, State::Building(row) if is_within(row))
+            });
+            step.indexes.extend(others.map(|(other, index)| (other.clone(), index.generation)));
         }
         step.next = Some(next.map_or(State::Complete, State::Building));
         self.continue_page(step);
@@ -354,34 +381,88 @@ impl Replica {
         }
         if step.loading_bytes > 0 {
             self.index.step = Some(Step::Secondary(step));
-        } else if let Some(index) = self.index.secondaries.all.get(&step.id)
-            && let Some(next) = step.next.as_ref().filter(|_| index.generation == step.generation)
-        {
-            // The sync of the marker also covers the rows, whose stores have been applied.
-            let marker = index.marker(&step.id, next);
-            self.store_step(Step::Secondary(step), Vec::from([marker]));
+            return;
+        }
+        let Some(next) = &step.next else { return };
+        // A failed page may end before the place of another build, which then repeats some keys.
+        let markers = Vec::from_iter(step.indexes.iter().filter_map(|(id, generation)| {
+            let index = self.index.secondaries.all.get(id)?;
+            (index.generation == *generation).then(|| index.marker(id, next))
+        }));
+        if !markers.is_empty() {
+            // The sync of the markers also covers the rows, whose stores have been applied.
+            self.store_step(Step::Secondary(step), markers);
         }
     }
 
     pub(super) fn secondary_step_stored(&mut self, step: SecondaryStep) {
         let all = &mut self.index.secondaries.all;
-        let Some(index) = all.get_mut(&step.id).filter(|it| it.generation == step.generation)
-        else {
-            return;
-        };
-        match step.next {
-            Some(state) => (index.state, index.sits_out) = (state, 0),
-            // The definition has returned meanwhile, and the next step starts the index.
-            None if index.is_defined => {}
-            None => _ = all.remove(&step.id),
+        for (id, generation) in step.indexes {
+            let Some(index) = all.get_mut(&id).filter(|it| it.generation == generation) else {
+                continue;
+            };
+            match step.next.clone() {
+                Some(state) => (index.state, index.sits_out) = (state, 0),
+                // The definition has returned meanwhile, and the next step starts the index.
+                None if index.is_defined => {}
+                None => _ = all.remove(&id),
+            }
         }
     }
 }
 
 impl SecondaryStep {
+    /// Queues the keys of a page of names. Returns the first row that has to wait for the next page, or fails with a
+    /// damaged row.
+    fn take_names(&mut self, page: &[ScannedRow]) -> Result<Option<Bytes>, Bytes> {
+        let mut page_bytes = 0;
+        for row in page {
+            // The background budget charges by the page, and a drop waits for its end.
+            if page_bytes >= LOADING_BYTES_MAX {
+                return Ok(Some(row.key.clone()));
+            }
+            let parsed = rows::parse_index_key(&row.key).zip(row.value.as_ref());
+            let ((position, name), value) = parsed.ok_or_else(|| row.key.clone())?;
+            let bytes = Head::decode(value).map_or(0, |head| head.record_bytes);
+            page_bytes = bytes.saturating_add(page_bytes);
+            self.queue(position, &name, bytes);
+        }
+        Ok(None)
+    }
+
+    /// Queues the bucket's keys in a page of records. Returns the row of names that follows the page.
+    fn take_records(&mut self, bucket: &Bucket, page: &[ScannedRow]) -> Option<Bytes> {
+        let mut last = None;
+        for row in page {
+            let Some((position, name)) = rows::parse_object_key(&row.key) else { continue };
+            if name.bucket == *bucket {
+                let bytes = row.value.as_ref().map_or(0, Bytes::len);
+                self.queue(position, &name, u32::try_from(bytes).unwrap_or(u32::MAX));
+            }
+            last = Some(position);
+        }
+        Some(index_range(bucket, Position(last?.0.checked_add(1)?), None).0)
+    }
+
+    fn queue(&mut self, position: Position, name: &ObjectName, bytes: u32) {
+        let bytes = bytes.clamp(RECORD_BYTES_MIN, LOADING_BYTES_MAX);
+        self.waiting.push_back((position, name.detached(), bytes));
+    }
+
+    pub(super) fn serves(&self, id: &IndexId) -> bool {
+        self.indexes.iter().any(|(served, _)| served == id)
+    }
+
     fn new(id: &IndexId, index: &Secondary, next: Option<State>) -> Self {
-        let (id, generation) = (id.clone(), index.generation);
-        let waiting = VecDeque::new();
-        Self { id, generation, next, waiting, loading_bytes: 0, has_failed: false, wave: None }
+        let (indexes, waiting) = (Vec::from([(id.clone(), index.generation)]), VecDeque::new());
+        Self {
+            indexes,
+            next,
+            waiting,
+            loading_bytes: 0,
+            has_failed: false,
+            reads_records: false,
+            wave: None,
+        }
     }
 }

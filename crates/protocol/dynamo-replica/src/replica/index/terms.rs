@@ -13,51 +13,83 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Interpreter};
-use dynamo_terms::{Definition, ELEMENTS_MAX, Term, TooLarge, VALUE_BYTES_MAX, terms};
+use dynamo_terms::{Definition, ELEMENTS_MAX, VALUE_BYTES_MAX, elements_at_most, terms_of_object};
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Instant, Now};
+use dynamo_types::{Instant, Key, Now};
 use dynamo_versioning::{Content, Record, Sibling};
 
 use super::{delete, mark};
 use crate::counters::Counters;
+use crate::long_work::SHORT_STEPS_MAX;
 use crate::replica::task::{Computation, Task, TaskKind};
 use crate::replica::{Job, Overflow, Place, Replica, SlotKey, Waiter};
+use crate::rows::IndexId;
 
-/// What a row costs in the steps of the schedule, of about 15 ns each.
-const ROW_STEPS: usize = 60;
+/// What making a row and adding it to a batch costs in the steps of the schedule, of about 15 ns each.
+const ROW_STEPS: usize = 120;
+/// Parsing takes a step for this many bytes, unless the value consists of long strings.
+const BYTES_PER_STEP: usize = 2;
 
 /// One task of the worker serves several jobs, or a hot key could never work off its queue. It takes no further job
-/// after this many steps: about 15 ms, or 26 MiB of terms.
+/// after this many steps: about 15 ms, or 5 MiB of rows.
 const TASK_STEPS_MAX: usize = 1 << 20;
 /// The values of a task are compared with each other.
 const TASK_JOBS_MAX: usize = 64;
 
-/// The terms of one value in each index of its bucket.
-type Terms = Vec<Result<BTreeSet<Term>, TooLarge>>;
+/// The sorted row keys of one value in each index of its bucket; `None` if the value is too large for that index.
+type Rows = Vec<Option<Vec<Bytes>>>;
 
-/// The values of one turn, with the terms that the worker has found in them.
+/// The values of one turn, with their rows. The worker makes all of them; otherwise they are made when needed.
 #[derive(Debug)]
 pub(in crate::replica) struct Parsed {
-    definitions: Vec<Definition>,
-    values: Vec<(Bytes, Terms)>,
+    indexes: Vec<(IndexId, Definition)>,
+    key: Key,
+    values: Vec<(Bytes, Option<Rows>)>,
     /// How many of the slot's first jobs bring no other values.
     pub(in crate::replica) jobs: usize,
 }
 
 impl Parsed {
-    /// Returns whether the value is new. Repairs and retries bring the same value many times.
-    fn add(&mut self, value: &Bytes) -> bool {
-        let is_new = self.values.iter().all(|(known, _)| known != value);
-        self.values.extend(is_new.then(|| (value.clone(), Terms::new())));
-        is_new
+    /// Returns the value's number. Repairs and retries bring the same value many times.
+    fn add(&mut self, value: &Bytes) -> usize {
+        self.values.iter().position(|(known, _)| known == value).unwrap_or_else(|| {
+            self.values.push((value.clone(), None));
+            self.values.len() - 1
+        })
+    }
+
+    fn parse(&mut self, number: usize) {
+        let ((value, rows), key) = (&mut self.values[number], self.key.as_bytes());
+        rows.get_or_insert_with(|| {
+            let terms = terms_of_object(self.indexes.iter().map(|it| &it.1), key, value);
+            let rows = self.indexes.iter().zip(terms).map(|((id, _), terms)| {
+                Some(terms.ok()?.iter().map(|term| id.row_key(&[term, key])).collect())
+            });
+            rows.collect()
+        });
+    }
+
+    /// The sorted rows of these values in one index.
+    fn rows(&mut self, values: &[usize], index: usize) -> Vec<Bytes> {
+        let mut all = Vec::new();
+        for &number in values {
+            self.parse(number);
+            all.extend(self.in_index(number, index).into_iter().flatten().cloned());
+        }
+        // This sort merges the sorted runs.
+        all.sort();
+        all.dedup();
+        all
+    }
+
+    fn in_index(&self, number: usize, index: usize) -> Option<&Vec<Bytes>> {
+        self.values[number].1.as_ref()?[index].as_ref()
     }
 }
 
 impl Computation for Parsed {
     fn run(&mut self, _: &[Command], _: Option<&dyn Interpreter>) {
-        for (value, found) in &mut self.values {
-            *found = terms(&self.definitions, value);
-        }
+        (0..self.values.len()).for_each(|number| self.parse(number));
     }
 }
 
@@ -67,7 +99,7 @@ pub(in crate::replica) struct TermChange<'a> {
     pub(in crate::replica) after: &'a Record,
     /// Whether a build asks for all rows of the record.
     pub(in crate::replica) is_reindexed: bool,
-    pub(in crate::replica) parsed: Option<&'a Parsed>,
+    pub(in crate::replica) parsed: Option<Box<Parsed>>,
 }
 
 impl Replica {
@@ -89,15 +121,19 @@ impl Replica {
         queue: &VecDeque<Job>,
     ) -> Option<usize> {
         let definitions = || self.index.secondaries.maintained(&key.name.bucket).map(|it| it.1);
-        let depth = definitions().map(Definition::depth).max().unwrap_or(0);
         let (indexes, arrays) =
             (definitions().count(), definitions().filter(|it| it.has_array()).count());
-        // Parsing takes about half a step for each byte and level.
-        let steps = |value: &Bytes| match value.len() {
-            bytes if bytes > VALUE_BYTES_MAX => 0,
-            bytes => {
-                bytes * depth / 2 + (indexes + arrays * ELEMENTS_MAX.min(bytes / 8)) * ROW_STEPS
+        let steps = |value: &Bytes| {
+            if value.len() > VALUE_BYTES_MAX {
+                return 0;
             }
+            let elements = match value.len() / BYTES_PER_STEP {
+                _ if arrays == 0 => 0,
+                // Such a value is long work anyway.
+                most if most > SHORT_STEPS_MAX => ELEMENTS_MAX,
+                _ => elements_at_most(value).min(ELEMENTS_MAX),
+            };
+            value.len() / BYTES_PER_STEP + (indexes + arrays * elements) * ROW_STEPS
         };
         let waiter = Waiter::Slot(key.clone());
         let trial = self.schedule.trial(now, self.schedule.has_woken().then(|| waiter.clone()));
@@ -114,15 +150,16 @@ impl Replica {
             return Some(jobs);
         }
         if self.schedule.overflow(&trial, waiter.clone()) == Overflow::Delegates {
-            let definitions = definitions().cloned().collect();
-            let mut parsed = Parsed { definitions, values: Vec::new(), jobs: 0 };
+            let mut parsed = self.unparsed(key);
             values_of(held.siblings()).for_each(|value| _ = parsed.add(value));
             let mut added_steps = 0;
             for job in queue {
                 if added_steps >= TASK_STEPS_MAX || parsed.jobs == TASK_JOBS_MAX {
                     break;
                 }
-                added_steps += values_in(job).filter(|it| parsed.add(it)).map(steps).sum::<usize>();
+                let known = parsed.values.len();
+                values_in(job).for_each(|value| _ = parsed.add(value));
+                added_steps += parsed.values[known..].iter().map(|it| steps(&it.0)).sum::<usize>();
                 parsed.jobs += 1;
             }
             let task = Task {
@@ -138,57 +175,54 @@ impl Replica {
         None
     }
 
-    /// Adds the writes to the batch that turn the rows of `before` into those of `after`.
+    fn unparsed(&self, key: &SlotKey) -> Parsed {
+        let indexes = self.index.secondaries.maintained(&key.name.bucket);
+        let indexes = indexes.map(|(id, fields)| (id.clone(), fields.clone())).collect();
+        Parsed { indexes, key: key.name.key.clone(), values: Vec::new(), jobs: 0 }
+    }
+
+    /// Adds the writes to the batch that turn the rows of `before` into those of `after`. Returns their bytes.
     pub(in crate::replica) fn update_terms(
         &mut self,
         now: Now,
         key: &SlotKey,
         TermChange { before, after, is_reindexed, parsed }: TermChange<'_>,
         counters: &mut Counters,
-    ) {
-        let (ids, definitions): (Vec<_>, Vec<_>) =
-            self.index.secondaries.maintained(&key.name.bucket).unzip();
-        let parsed = parsed.filter(|it| it.definitions.iter().eq(definitions.iter().copied()));
-        // The terms of all these values in each index, and the number of values that some index leaves out.
-        let terms_of = |values: &[&Bytes]| {
-            let (mut all, mut too_large) = (alloc::vec![BTreeSet::new(); ids.len()], 0);
-            for value in values {
-                let known = parsed.and_then(|it| it.values.iter().find(|it| it.0 == **value));
-                let found = known
-                    .map_or_else(|| terms(definitions.iter().copied(), value), |it| it.1.clone());
-                too_large += u64::from(found.iter().any(Result::is_err));
-                all.iter_mut()
-                    .zip(found)
-                    .for_each(|(all, found)| all.extend(found.into_iter().flatten()));
-            }
-            (all, too_large)
+    ) -> usize {
+        let ids = || self.index.secondaries.maintained(&key.name.bucket).map(|it| it.0);
+        let parsed = parsed.filter(|it| it.indexes.iter().map(|it| &it.0).eq(ids()));
+        let mut parsed = parsed.map_or_else(|| self.unparsed(key), |it| *it);
+        let mut numbers = |record| -> Vec<usize> {
+            indexed_values(record, now).into_iter().map(|value| parsed.add(value)).collect()
         };
-        let (old, new) = (indexed_values(before, now), indexed_values(after, now));
+        let (old, new) = (numbers(before), numbers(after));
         let left = Vec::from_iter(old.iter().copied().filter(|value| !new.contains(value)));
-        let (arrived, mut survivors): (Vec<_>, Vec<_>) =
-            new.iter().partition(|value| is_reindexed || !old.contains(value));
+        let (mut survivors, arrived): (Vec<_>, Vec<_>) =
+            new.iter().partition(|it| old.contains(it));
         if planted(PlantedBug::IndexIgnoresSurvivors) {
             survivors.clear();
         }
-        let ((left, _), (arrived, too_large)) = (terms_of(&left), terms_of(&arrived));
-        counters.values_not_indexed += too_large;
-        let may_lose_terms = left.iter().zip(&arrived).any(|(left, new)| !left.is_subset(new));
-        let (survivors, _) = terms_of(if may_lose_terms { &survivors } else { &[] });
-        for (((id, left), arrived), survivors) in ids.iter().zip(left).zip(arrived).zip(survivors) {
-            let row = |term: &Term| id.row_key(&[term, key.name.key.as_bytes()]);
-            for term in left.difference(&arrived).filter(|term| !survivors.contains(*term)) {
-                self.stores.add_write(delete(row(term)));
-            }
+        let (mut bytes, mut too_large) = (0, BTreeSet::new());
+        for index in 0..parsed.indexes.len() {
+            let is_built = is_reindexed && self.index.is_page_for(&parsed.indexes[index].0);
+            let added = if is_built { &new } else { &arrived };
+            let (mut lost, mut gained) = (parsed.rows(&left, index), parsed.rows(added, index));
+            too_large
+                .extend(added.iter().copied().filter(|it| parsed.in_index(*it, index).is_none()));
+            let lacks = |rows: &[Bytes], row: &Bytes| rows.binary_search(row).is_err();
+            let staying = Vec::from_iter(lost.extract_if(.., |row| !lacks(&gained, row)));
             // A term that stays has its row already, or gets it when the build reaches this key.
-            let is_wanted = |term: &&Term| match is_reindexed {
-                true => !self.index.secondaries.is_complete(id) || old != new,
-                false => !left.contains(*term),
-            };
-            arrived
-                .iter()
-                .filter(is_wanted)
-                .for_each(|term| self.stores.add_write(mark(row(term))));
+            gained.retain(|row| is_built || lacks(&staying, row));
+            if !lost.is_empty() {
+                let surviving = parsed.rows(&survivors, index);
+                lost.retain(|row| lacks(&surviving, row));
+            }
+            bytes += lost.iter().chain(&gained).map(Bytes::len).sum::<usize>();
+            let writes = lost.into_iter().map(delete).chain(gained.into_iter().map(mark));
+            writes.for_each(|write| self.stores.add_write(write));
         }
+        counters.values_not_indexed += too_large.len() as u64;
+        bytes
     }
 }
 

@@ -295,13 +295,11 @@ impl Replica {
         queue.append(&mut later);
         if result.changed || result.is_reindexed {
             let after = if result.changed { &next.stored.record } else { before };
-            let (is_reindexed, parsed) = (result.is_reindexed, parsed.as_deref());
-            self.update_terms(
-                now,
-                key,
-                TermChange { before, after, is_reindexed, parsed },
-                counters,
-            );
+            let change = TermChange { before, after, is_reindexed: result.is_reindexed, parsed };
+            // A small value can have far larger rows, so they count until they are stored.
+            let bytes = self.update_terms(now, key, change, counters);
+            result.bytes += bytes;
+            self.slots.bytes += bytes;
         }
         Some((next, result))
     }
