@@ -1,7 +1,7 @@
 //! Finding objects by the fields of a secondary index.
 
 use bytes::Bytes;
-use dynamo_messages::index::{Candidates, IndexRefusal, QueryRequest, ROW_BYTES_MAX, Search};
+use dynamo_messages::index::{IndexRefusal, QueryRequest, ROW_BYTES_MAX, Search};
 use dynamo_messages::range::Order;
 use dynamo_messages::{Invalid, Options, Reply, Request};
 use dynamo_terms::{Definition, Query, Scalar, Verifier, check_name};
@@ -18,6 +18,8 @@ use crate::version::Version;
 const PAGE_SIZE_DEFAULT: u32 = 100;
 /// After candidates without a result, the next request asks for this many times as many.
 const WIDENING: u32 = 8;
+/// Fewer concurrent gets would need too many round trips to pass such candidates.
+const PART_KEYS_MIN: usize = 32;
 
 /// A query of a secondary index: pages of objects, ordered by their terms and then by their keys. See
 /// [`Client::find`].
@@ -132,19 +134,23 @@ impl Find {
             let Reply::Candidates(page) = self.ask(width).await? else {
                 return Err(FindError::Unexpected);
             };
-            let (mut rows, mut found): (Vec<_>, Vec<_>) =
-                self.confirmed(&page).await?.into_iter().unzip();
-            let limit = self.limit as usize;
-            let next = if found.len() > limit {
-                Some(rows.swap_remove(limit - 1))
-            } else {
-                page.next.as_ref()
-            };
+            let (limit, mut found, mut next) =
+                (self.limit as usize, Vec::new(), page.next.as_ref());
+            // The gets of a widened page go in parts, so that it holds few more values than were asked for.
+            let mut parts = page.rows.chunks(limit.max(PART_KEYS_MIN));
+            while found.len() < limit
+                && let Some(rows) = parts.next()
+            {
+                found.extend(self.confirmed(&page.fields, rows).await?);
+            }
+            if found.len() > limit || parts.len() > 0 {
+                found.truncate(limit);
+                next = found.last().map(|(row, _)| *row);
+            }
             self.search.after = next.map(|row| page.cursor(row));
             self.ended = next.is_none();
             if !found.is_empty() {
-                found.truncate(limit);
-                return Ok(Some(found));
+                return Ok(Some(found.into_iter().map(|(_, found)| found).collect()));
             }
             // Expired values may fill many pages, and each costs a round through most nodes.
             width = LIST_LIMIT_MAX.min(width * WIDENING);
@@ -185,11 +191,12 @@ impl Find {
     /// Gets each candidate, and keeps those that still have their term, each with its row.
     async fn confirmed<'a>(
         &self,
-        page: &'a Candidates,
+        fields: &[String],
+        rows: &'a [Bytes],
     ) -> Result<Vec<(&'a Bytes, Found)>, FindError> {
-        let fields = Definition::new(&page.fields).map_err(|_| FindError::Unexpected)?;
+        let fields = Definition::new(fields).map_err(|_| FindError::Unexpected)?;
         let verifier = Verifier::new(fields, &self.query).map_err(|_| FindError::Unexpected)?;
-        let candidates = page.rows.iter().map(|row| {
+        let candidates = rows.iter().map(|row| {
             let candidate = verifier.candidate(row)?;
             Some((Key::new(candidate.key.to_vec()).ok()?, candidate))
         });
@@ -201,7 +208,7 @@ impl Find {
         }
         gets = self.call.timeout.into_iter().fold(gets, |gets, timeout| gets.timeout(timeout));
         let answers = gets.answers().await?;
-        let found = page.rows.iter().zip(candidates).zip(answers).filter_map(
+        let found = rows.iter().zip(candidates).zip(answers).filter_map(
             |((row, (key, candidate)), answer)| {
                 let (object, version) = (answer.result, answer.version);
                 let values = object.siblings.iter().map(|sibling| &sibling.value[..]);

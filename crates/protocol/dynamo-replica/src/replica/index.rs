@@ -288,9 +288,9 @@ impl Replica {
     }
 
     /// Whether the step may pass over rows that cannot be read. The build of a secondary index may not, because the
-    /// records of those names may be intact, unless it reads the records themselves.
+    /// records of those names may be intact.
     pub fn may_skip_unreadable_rows(&self) -> bool {
-        !matches!(&self.index.step, Some(Step::Secondary(step)) if !step.reads_records)
+        !matches!(self.index.step, Some(Step::Secondary(_)))
     }
 
     /// Stores what follows from the rows of a step.

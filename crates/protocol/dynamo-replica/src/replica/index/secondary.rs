@@ -37,7 +37,7 @@ const RECORD_BYTES_MIN: u32 = LOADING_BYTES_MAX / 32;
 /// get this many steps between two of its attempts.
 const STEPS_AFTER_FAILURE: u8 = u8::MAX;
 
-/// After this many unreadable pages of names, a build finds its keys by scanning the records of all buckets. A damaged
+/// After this many unreadable pages, a build changes between reading names and reading records. A damaged
 /// block stays unreadable until a compaction meets it, even if its rows are written again.
 const UNREAD_PAGES_MAX: u8 = 3;
 
@@ -58,8 +58,10 @@ struct Secondary {
     generation: u64,
     /// How many more steps the build leaves to other work, because its last page has not succeeded.
     sits_out: u8,
-    /// How often in a row the build has begun a page of names without getting it.
+    /// How often in a row the build has begun a page without getting it.
     unread_pages: u8,
+    /// Whether the build finds its keys among the records of all buckets, instead of its bucket's names.
+    reads_records: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,7 +85,7 @@ pub(super) struct SecondaryStep {
     loading_bytes: u32,
     has_failed: bool,
     /// Whether the page consists of records, instead of names.
-    pub(super) reads_records: bool,
+    reads_records: bool,
     /// The keys are submitted in waves. This row begins the current one, unless that is the page's first.
     wave: Option<Bytes>,
 }
@@ -100,6 +102,7 @@ impl Secondaries {
                 generation: 0,
                 sits_out: 0,
                 unread_pages: 0,
+                reads_records: false,
             };
             Some((IndexId::parse_marker_key(key)?, index))
         });
@@ -188,6 +191,13 @@ impl Secondary {
     }
 }
 
+/// The first row of a bucket's names after the position in the key of a record; `None` at the end of the ring.
+fn names_behind(bucket: &Bucket, record_key: &[u8]) -> Option<Bytes> {
+    let mut position = [0; 16];
+    position.iter_mut().zip(record_key).for_each(|(to, from)| *to = *from);
+    Some(index_range(bucket, Position(u128::from_be_bytes(position).checked_add(1)?), None).0)
+}
+
 fn decode_marker(value: &Bytes) -> Option<(Definition, State)> {
     let mut rest = &value[..];
     let fields = Definition::decode(&mut rest)?;
@@ -218,6 +228,7 @@ impl Replica {
                     generation,
                     sits_out: 0,
                     unread_pages: 0,
+                    reads_records: false,
                 }
             });
             (index.fields, index.is_defined) = (Some(fields.clone()), true);
@@ -265,6 +276,7 @@ impl Replica {
         let (next, writes) = if index.is_defined {
             *last_generation += 1;
             (index.state, index.generation) = (State::Starting, *last_generation);
+            index.reads_records = false;
             let next = State::Building(Bytes::new());
             let writes = Vec::from([clear, index.marker(id, &next)]);
             (Some(next), writes)
@@ -295,12 +307,15 @@ impl Replica {
         let (id, before, index) = building.swap_remove(turn);
         index.sits_out = STEPS_AFTER_FAILURE;
         let mut step = SecondaryStep::new(id, index, None);
-        step.reads_records = index.unread_pages == UNREAD_PAGES_MAX;
+        if index.unread_pages == UNREAD_PAGES_MAX {
+            (index.reads_records, index.unread_pages) = (!index.reads_records, 0);
+        }
+        index.unread_pages += 1;
+        step.reads_records = index.reads_records;
         let (column, range) = if step.reads_records {
             let position = rows::index::position_in_index_key(&before).unwrap_or(Position(0));
             (Column::Objects, (Bytes::copy_from_slice(&position.0.to_be_bytes()), None))
         } else {
-            index.unread_pages += 1;
             let (first, end) = index_range(&id.bucket, Position(0), None);
             (Column::Meta, (first.max(before), end))
         };
@@ -318,10 +333,11 @@ impl Replica {
         counters: &mut Counters,
     ) {
         let (id, _) = step.indexes[0].clone();
+        self.index.secondaries.all.entry(id.clone()).and_modify(|it| it.unread_pages = 0);
         if step.reads_records {
-            next = step.take_records(&id.bucket, page).filter(|_| next.is_some());
+            step.take_records(&id.bucket, page);
+            next = next.and_then(|row| names_behind(&id.bucket, &row));
         } else {
-            self.index.secondaries.all.entry(id.clone()).and_modify(|it| it.unread_pages = 0);
             match step.take_names(page) {
                 Ok(first_left) => next = first_left.or(next),
                 Err(damaged) => {
@@ -430,18 +446,15 @@ impl SecondaryStep {
         Ok(None)
     }
 
-    /// Queues the bucket's keys in a page of records. Returns the row of names that follows the page.
-    fn take_records(&mut self, bucket: &Bucket, page: &[ScannedRow]) -> Option<Bytes> {
-        let mut last = None;
+    /// Queues the bucket's keys in a page of records.
+    fn take_records(&mut self, bucket: &Bucket, page: &[ScannedRow]) {
         for row in page {
-            let Some((position, name)) = rows::parse_object_key(&row.key) else { continue };
-            if name.bucket == *bucket {
+            let parsed = rows::parse_object_key(&row.key);
+            if let Some((position, name)) = parsed.filter(|(_, name)| name.bucket == *bucket) {
                 let bytes = row.value.as_ref().map_or(0, Bytes::len);
                 self.queue(position, &name, u32::try_from(bytes).unwrap_or(u32::MAX));
             }
-            last = Some(position);
         }
-        Some(index_range(bucket, Position(last?.0.checked_add(1)?), None).0)
     }
 
     fn queue(&mut self, position: Position, name: &ObjectName, bytes: u32) {
