@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use crate::definition::Field;
 use crate::json::{BYTE_ORDER_MARK, Json, Wanted, find};
-use crate::{Definition, FIELDS_MAX, STRING_BYTES_MAX, Scalar};
+use crate::{Definition, FIELDS_MAX, STRING_BYTES_MAX};
 
 /// The size of an indexed value. It bounds the time for which one value can occupy a node.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
@@ -39,28 +39,19 @@ pub enum TooLarge {
     Rows(usize),
 }
 
-/// The scalars of each field that the value has. Only an array has several.
-type Found<'a> = BTreeMap<&'a Field, Result<Vec<Scalar>, TooLarge>>;
+/// The encoded scalars of each field that the value has, sorted and distinct. Only an array has several.
+type Found<'a> = BTreeMap<&'a Field, Result<Vec<Vec<u8>>, TooLarge>>;
 
 /// The terms of a value in each of these indexes. All indexes share one pass over the value.
 ///
 /// A value has no terms unless it is a JSON object in UTF-8, with or without a byte order mark. It has none in an
-/// index if one of the fields is missing or is not a [`Scalar`]. A field that ends in `[]` must be an array, and
+/// index if one of the fields is missing or is not a [`Scalar`](crate::Scalar). A field that ends in `[]` must be an array, and
 /// gives a term for each distinct element that is a scalar.
 pub fn terms<'a>(
     definitions: impl IntoIterator<Item = &'a Definition>,
     value: &[u8],
 ) -> Vec<Result<BTreeSet<Term>, TooLarge>> {
-    let definitions = Vec::from_iter(definitions);
-    let (text, mut found) = (value.strip_prefix(BYTE_ORDER_MARK).unwrap_or(value), Found::new());
-    if !definitions.is_empty() && text.trim_ascii_start().starts_with(b"{") {
-        if value.len() > VALUE_BYTES_MAX {
-            return definitions.iter().map(|_| Err(TooLarge::Value(value.len()))).collect();
-        }
-        let fields = definitions.iter().flat_map(|it| &it.0).collect();
-        found = search(text, fields).unwrap_or_default();
-    }
-    definitions.iter().map(|definition| combine(definition, &found)).collect()
+    for_each_index(definitions, value, |fields| Ok(combine(fields)))
 }
 
 /// Like [`terms`], for the value of an object. Each of its terms makes a row with the object's key.
@@ -69,11 +60,7 @@ pub fn terms_of_object<'a>(
     key: &[u8],
     value: &[u8],
 ) -> Vec<Result<BTreeSet<Term>, TooLarge>> {
-    let fitting = |terms: BTreeSet<Term>| {
-        let bytes: usize = terms.iter().map(|term| term.len() + key.len()).sum();
-        if bytes <= ROWS_BYTES_MAX { Ok(terms) } else { Err(TooLarge::Rows(bytes)) }
-    };
-    terms(definitions, value).into_iter().map(|found| found.and_then(fitting)).collect()
+    for_each_index(definitions, value, |fields| check_rows(key, fields).map(|()| combine(fields)))
 }
 
 /// Checks that each of these indexes can hold an object's value. Most values pass without being parsed.
@@ -93,15 +80,39 @@ pub fn check_size<'a>(
         value.len() > VALUE_BYTES_MAX
             || index.has_array() && elements() > ELEMENTS_MAX.min(ROWS_BYTES_MAX / row_bytes)
     };
-    terms_of_object(definitions.into_iter().filter(may_exceed), key, value)
-        .into_iter()
-        .try_for_each(|it| it.map(drop))
+    let doubtful = definitions.into_iter().filter(may_exceed);
+    for_each_index(doubtful, value, |fields| check_rows(key, fields)).into_iter().collect()
 }
 
 /// A bound on the length of each array in a value, which takes far less time than parsing.
 #[must_use]
 pub fn elements_at_most(value: &[u8]) -> usize {
     value.iter().filter(|it| **it == b',').count() + 1
+}
+
+/// Passes the scalars of each index's fields to a function. If the value lacks one of them, all have none.
+fn for_each_index<'a, T>(
+    definitions: impl IntoIterator<Item = &'a Definition>,
+    value: &[u8],
+    take: impl Fn(&[&[Vec<u8>]]) -> Result<T, TooLarge>,
+) -> Vec<Result<T, TooLarge>> {
+    let definitions = Vec::from_iter(definitions);
+    let (text, mut found) = (value.strip_prefix(BYTE_ORDER_MARK).unwrap_or(value), Found::new());
+    if !definitions.is_empty() && text.trim_ascii_start().starts_with(b"{") {
+        if value.len() > VALUE_BYTES_MAX {
+            return definitions.iter().map(|_| Err(TooLarge::Value(value.len()))).collect();
+        }
+        let fields = definitions.iter().flat_map(|it| &it.0).collect();
+        found = search(text, fields).unwrap_or_default();
+    }
+    let of = |Definition(fields): &Definition| {
+        if !fields.iter().all(|field| found.contains_key(field)) {
+            return take(&[&[]]);
+        }
+        let scalars = fields.iter().map(|field| found[field].as_deref().map_err(|error| *error));
+        take(&scalars.collect::<Result<Vec<_>, _>>()?)
+    };
+    definitions.into_iter().map(of).collect()
 }
 
 /// The scalars of those of these fields that the object has.
@@ -115,30 +126,39 @@ fn search<'a>(object: &[u8], mut fields: Vec<&'a Field>) -> Option<Found<'a>> {
     Some(found.filter_map(|(field, path)| Some((*field, scalars(field, path.found?)?))).collect())
 }
 
-fn scalars(field: &Field, part: Json<'_>) -> Option<Result<Vec<Scalar>, TooLarge>> {
+fn scalars(field: &Field, part: Json<'_>) -> Option<Result<Vec<Vec<u8>>, TooLarge>> {
+    let encoded = |json: Json<'_>| {
+        let mut bytes = Vec::new();
+        json.scalar()?.encode(&mut bytes);
+        Some(bytes)
+    };
     if !field.is_array() {
-        return Some(Ok(Vec::from([part.scalar()?])));
+        return Some(Ok(Vec::from([encoded(part)?])));
     }
     let elements = part.elements(ELEMENTS_MAX + 1)?;
     if elements.len() > ELEMENTS_MAX {
         return Some(Err(TooLarge::Array));
     }
-    Some(Ok(elements.into_iter().filter_map(Json::scalar).collect()))
+    let mut scalars = Vec::from_iter(elements.into_iter().filter_map(encoded));
+    scalars.sort_unstable();
+    scalars.dedup();
+    Some(Ok(scalars))
 }
 
-fn combine(definition: &Definition, found: &Found<'_>) -> Result<BTreeSet<Term>, TooLarge> {
-    if !definition.0.iter().all(|field| found.contains_key(field)) {
-        return Ok(BTreeSet::new());
-    }
-    let mut terms = BTreeSet::from([Term::new()]);
-    for field in &definition.0 {
-        let scalars = found[field].as_ref().map_err(|error| *error)?;
-        let pairs = terms.iter().flat_map(|start| scalars.iter().map(move |it| (start, it)));
-        terms = BTreeSet::from_iter(pairs.map(|(start, scalar)| {
-            let mut term = start.clone();
-            scalar.encode(&mut term);
-            term
-        }));
-    }
-    Ok(terms)
+/// Adds up the bytes of the rows without making them.
+fn check_rows(key: &[u8], fields: &[&[Vec<u8>]]) -> Result<(), TooLarge> {
+    let rows: usize = fields.iter().map(|scalars| scalars.len()).product();
+    let bytes_of = |scalars: &&[Vec<u8>]| {
+        scalars.iter().map(Vec::len).sum::<usize>() * rows.checked_div(scalars.len()).unwrap_or(0)
+    };
+    let bytes = rows * key.len() + fields.iter().map(bytes_of).sum::<usize>();
+    if bytes <= ROWS_BYTES_MAX { Ok(()) } else { Err(TooLarge::Rows(bytes)) }
+}
+
+fn combine(fields: &[&[Vec<u8>]]) -> BTreeSet<Term> {
+    let extend = |terms: Vec<Term>, scalars: &&[Vec<u8>]| {
+        let pairs = terms.iter().flat_map(|start| scalars.iter().map(move |it| [&start[..], it]));
+        pairs.map(|parts| parts.concat()).collect()
+    };
+    fields.iter().fold(Vec::from([Term::new()]), extend).into_iter().collect()
 }
