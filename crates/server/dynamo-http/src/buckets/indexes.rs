@@ -54,7 +54,7 @@ pub(crate) async fn list(
 
 /// Whether queries of an index work.
 #[derive(Serialize, ToSchema)]
-struct Readiness {
+struct IndexState {
     /// False while too many replicas are building the index.
     ready: bool,
 }
@@ -66,7 +66,7 @@ struct Readiness {
     get, path = "/v1/buckets/{bucket}/indexes/{index}", operation_id = "check_index", tag = "indexes",
     params(InPlainBucket, OfIndex),
     responses(
-        (status = 200, description = "The index exists.", body = Readiness),
+        (status = 200, description = "The index exists.", body = IndexState),
         (status = 404, description = "The bucket has no such index."),
     ),
 )]
@@ -77,7 +77,7 @@ pub(crate) async fn check(
     let (bucket, name) = target::index(uri.path(), "/v1/buckets/", "/indexes/")?;
     Query::parse(uri.query())?.finish()?;
     let probe = QueryRequest::new(bucket, Search::new(name, bytes::Bytes::new()), 0);
-    Ok(json(&Readiness { ready: !ask(&state, StoreRequest::Query(probe)).await?.is_empty() }))
+    Ok(json(&IndexState { ready: !ask(&state, StoreRequest::Query(probe)).await?.is_empty() }))
 }
 
 /// Create an index
