@@ -116,7 +116,11 @@ function isRounded(value: unknown): boolean {
 }
 
 /** A reviver that turns the integers above 2^53 into `bigint`s. */
-function keepIntegers(_: string, value: unknown, { source = "" }: { source?: string } = {}): unknown {
+function keepIntegers(
+  _: string,
+  value: unknown,
+  { source = "" }: { source?: string } = {},
+): unknown {
   return isRounded(value) && /^-?\d+$/.test(source) ? BigInt(source) : value;
 }
 
