@@ -108,14 +108,20 @@ fn visit<'a>(
     } else if lexer.discarded().expect(SliceLexer::ws_peek, b'}').is_none() {
         loop {
             lexer.expect(SliceLexer::ws_peek, b'"')?;
-            let quote = offset(lexer) - 1;
-            skip_string(lexer)?;
-            let name = Json(&text[quote..offset(lexer)]).string()?;
+            let (first, rest) = (offset(lexer), lexer.as_slice());
+            let name = if skip_string(lexer)? {
+                Cow::Borrowed(&rest[..offset(lexer) - 1 - first])
+            } else {
+                Json(&text[first - 1..offset(lexer)]).string()?
+            };
             lexer.expect(SliceLexer::ws_peek, b':')?;
-            let order = |path: &Wanted<'_>| path.names[depth].as_bytes().cmp(&name);
-            let first = deeper.partition_point(|path| order(path).is_lt());
-            let end = deeper.partition_point(|path| order(path).is_le());
-            visit(text, lexer, &mut deeper[first..end], depth + 1)?;
+            let is_named = |path: &Wanted<'_>| path.names[depth].as_bytes() == &*name;
+            if let Some(at) = deeper.iter().position(is_named) {
+                let count = deeper[at..].iter().take_while(|path| is_named(path)).count();
+                visit(text, lexer, &mut deeper[at..at + count], depth + 1)?;
+            } else {
+                skip_value(lexer)?;
+            }
             if lexer.expect(SliceLexer::ws_peek, b',').is_none() {
                 break lexer.expect(SliceLexer::ws_peek, b'}')?;
             }
@@ -125,17 +131,37 @@ fn visit<'a>(
     Some(())
 }
 
-/// Passes over a string, after its opening quote. The lexer looks at one byte at a time, so it gets only the part
-/// from the first block with a special byte.
-fn skip_string(lexer: &mut SliceLexer<'_>) -> Option<()> {
-    const BLOCK_BYTES: usize = 16;
-    let is_special = |byte: u8| (byte == b'"') | (byte == b'\\') | (byte < b' ');
-    let is_plain =
-        |block: &&[u8; BLOCK_BYTES]| !block.iter().fold(false, |any, it| any | is_special(*it));
-    let rest = lexer.as_slice();
-    let plain = rest.as_chunks().0.iter().take_while(is_plain).count();
-    *lexer = SliceLexer::new(&rest[plain * BLOCK_BYTES..]);
-    lexer.str_ignore().ok()
+/// Passes over a string, after its opening quote, and returns whether it has no escape. The lexer looks at one byte
+/// at a time, so it gets only the part from the first escape on.
+#[inline]
+fn skip_string(lexer: &mut SliceLexer<'_>) -> Option<bool> {
+    let text = lexer.as_slice();
+    let (last, rest) = text[plain_bytes(text)..].split_first()?;
+    if *last == b'"' {
+        *lexer = SliceLexer::new(rest);
+        return Some(true);
+    }
+    *lexer = SliceLexer::new(&text[text.len() - rest.len() - 1..]);
+    lexer.str_ignore().ok().map(|()| false)
+}
+
+/// The number of bytes before the first quote, backslash or control character. It examines eight at a time.
+#[inline]
+fn plain_bytes(text: &[u8]) -> usize {
+    const ONES: u64 = u64::MAX / 0xff;
+    // The lowest bit that this sets lies in the first byte that is below the bound.
+    let below =
+        |word: u64, bound: u8| word.wrapping_sub(ONES * u64::from(bound)) & !word & (ONES << 7);
+    let equal = |word: u64, byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+    let (words, rest) = text.as_chunks();
+    for (number, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        let special = equal(word, b'"') | equal(word, b'\\') | below(word, b' ');
+        if special != 0 {
+            return 8 * number + special.trailing_zeros() as usize / 8;
+        }
+    }
+    8 * words.len() + rest.iter().take_while(|it| !matches!(it, b'"' | b'\\' | ..b' ')).count()
 }
 
 /// Appends the character that follows a backslash. Half of a surrogate pair takes three bytes, as in WTF-8.
@@ -170,7 +196,7 @@ fn skip_value(lexer: &mut SliceLexer<'_>) -> Option<()> {
                     continue;
                 }
             }
-            b'"' => skip_string(lexer.discarded())?,
+            b'"' => _ = skip_string(lexer.discarded())?,
             scalar => hifijson::ignore::parse(scalar, lexer).ok()?,
         }
         loop {
