@@ -63,6 +63,9 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
         query.setdefault("order", "asc")
     if "snapshot" in query and not takes_transactions(case):
         del query["snapshot"]
+    # A link from another operation can bring a typed bucket, which has no indexes.
+    if case.path.endswith("{index}") and case.method != "DELETE" and is_typed(case):
+        case.path_parameters["bucket"] = "plain"
     fit_to_node(query)
     case.query = query
     if isinstance(case.body, dict):
@@ -83,9 +86,6 @@ def before_call(_context: Any, case: Any, _options: Any) -> None:
             case.body["fields"] = INDEX_FIELDS
         if case.path.startswith("/v1/query/"):
             fit_query(case.body)
-        # A link from another operation can bring a typed bucket, which has no indexes.
-        if case.path.endswith("{index}") and is_typed(case):
-            case.path_parameters["bucket"] = "plain"
         # Only a bucket's name makes it linearizable.
         if case.body.get("profile") == "linearizable":
             del case.body["profile"]
