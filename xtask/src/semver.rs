@@ -91,11 +91,15 @@ fn document(workspace: &Workspace, tree: &Path, libraries: &[Package]) -> Result
     // Cargo would take the crates of one tree for those of the other if their profiles were equal.
     let (side, debug) = if tree == workspace.root() { ("current", 1) } else { ("released", 0) };
     let target = workspace.target().join("semver").join(side);
+    // The release's tree lacks the crates that were split off later.
+    let present = crates::libraries(tree)?;
+    let mut split_off = SPLIT_OFF.to_vec();
+    split_off.retain(|(_, part)| present.iter().any(|library| library.name.as_str() == *part));
     let mut cargo = workspace.cargo();
     cargo.args(["doc", "--quiet", "--locked", "--no-deps", "--all-features", "--manifest-path"]);
     cargo.arg(tree.join("Cargo.toml")).args(["--config", &format!("profile.dev.debug={debug}")]);
     cargo.args(libraries.iter().flat_map(|library| ["--package", &library.name]));
-    cargo.args(SPLIT_OFF.iter().flat_map(|(_, part)| ["--package", *part]));
+    cargo.args(split_off.iter().flat_map(|(_, part)| ["--package", *part]));
     // With these settings, Cargo reuses the dependencies that `cargo xtask crates` has compiled.
     cargo.args(programs::library_settings(workspace)?);
     cargo.env("CARGO_BUILD_BUILD_DIR", crates::build_directory(workspace));
@@ -107,7 +111,7 @@ fn document(workspace: &Workspace, tree: &Path, libraries: &[Package]) -> Result
     create_empty(&merged)?;
     for Package { name, .. } in libraries {
         let mut docs = read_json(&written_by_cargo.join(json_file(name)))?;
-        for (_, part) in SPLIT_OFF.iter().filter(|(library, _)| *library == name.as_str()) {
+        for (_, part) in split_off.iter().filter(|(library, _)| *library == name.as_str()) {
             merge::merge(&mut docs, read_json(&written_by_cargo.join(json_file(part)))?)
                 .with_context(|| format!("cannot merge the JSON of {part} into that of {name}"))?;
         }
