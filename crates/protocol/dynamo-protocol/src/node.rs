@@ -55,9 +55,9 @@ use crate::options::NodeOptions;
 use crate::registers::Registers;
 
 pub use dynamo_messages::OperationId;
+pub use dynamo_sampling::TradeOffs;
 
 pub use crate::machines::membership::FormatWait;
-pub use crate::machines::sampling::TradeOffs;
 
 /// Why a node cannot start with this configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

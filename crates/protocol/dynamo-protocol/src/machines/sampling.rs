@@ -1,86 +1,32 @@
-//! Samples the requests of buckets with an SLA: what they trade for speed, and the times from which
-//! `dynamo-advice` predicts other settings.
-//!
-//! | module | samples |
-//! |---|---|
-//! | `gets` | how long each replica takes to answer, and whether the get's answer was stale |
-//! | `puts` | how long each replica takes to confirm a copy, with and without its disk |
-//! | `stores` | how long this node's disk takes |
+//! Samples the requests of buckets with an SLA. `dynamo-sampling` chooses and keeps the samples, and this
+//! machine sends the messages that they need.
 //!
 //! `requests` reports the steps of its operations. This machine only watches them, and asks
 //! questions of its own: no request waits for it, and no answer depends on it.
 
-mod gets;
-mod puts;
-mod series;
-mod stores;
-
-use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use core::time::Duration;
 
-use dynamo_messages::samples::{GetSample, Micros, PutSample, RecentPut, Samples};
-use dynamo_messages::{OperationId, PeerMessage};
-use dynamo_types::{Bucket, Format, Instant, NodeId, Position, WallTime};
+use dynamo_coordination::get::INLINE_VALUE_BYTES;
+use dynamo_messages::samples::RecentPut;
+use dynamo_messages::{OperationId, PeerMessage, ReadOutcome, ReplicaRead, WriteOutcome};
+use dynamo_sampling::{GetStart, PutStart, Questions, Sampler};
+use dynamo_types::{Bucket, Durability, Format, Instant, NodeId, Position, WallTime};
+use dynamo_versioning::{Dot, Record};
 
-use crate::effect::Lane;
+use crate::effect::{Lane, StoreId};
 use crate::machines::base::Base;
 use crate::machines::buckets::BucketsState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
 use crate::machines::time::TimeState;
 use crate::registers::Registers;
-use gets::WatchedGet;
-use puts::{CoordinatedPut, WatchedPut};
-use series::Series;
-use stores::Stores;
 
-pub(crate) use gets::GetStart;
-
-/// Counts and samples are kept for the current period and the one before it.
-const PERIOD: Duration = Duration::from_secs(300);
-/// How long a coordinator remembers a put. An older version counts as acknowledged.
-const RECENT: Duration = Duration::from_secs(1);
-/// The gets, and the puts, that are watched at once. Every answer of a replica is compared with
-/// each, and more pile up only while a replica is silent.
-const WATCHED_MAX: usize = 256;
-/// The span of the listeners' figures that samples are compared with.
-const MINUTE: Duration = Duration::from_secs(60);
-/// Fewer samples have no quartiles to speak of.
-const ANSWERED_MIN: usize = 20;
 /// The format of `AskRecentPuts`.
 const SAMPLING_FROM: Format = Format(3);
 
-/// What a bucket with an SLA has traded for speed, in the requests that one node has coordinated in
-/// the last five to ten minutes.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TradeOffs {
-    /// The gets of clients.
-    pub gets: u64,
-    /// Those that returned several values.
-    pub gets_with_siblings: u64,
-    /// The gets for which the samples stand that were compared with all replicas.
-    pub gets_compared: u64,
-    /// Those whose answer lacked a write that had been acknowledged before the get began.
-    pub gets_stale: u64,
-    /// For each of the latest sampled puts, the time until all replicas had confirmed it.
-    pub spread: Vec<Duration>,
-    /// The latest sampled puts that some replica has not confirmed.
-    pub puts_incomplete: u64,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct SamplingState {
-    /// At most the buckets with an SLA, which the table of buckets bounds.
-    buckets: BTreeMap<Bucket, Measured>,
-    /// When the current period began; `None` while no bucket is measured.
-    period: Option<Instant>,
-    gets: Vec<WatchedGet>,
-    puts: Vec<WatchedPut>,
-    /// The puts of the last second, oldest first.
-    coordinated: VecDeque<CoordinatedPut>,
-    stores: Stores,
+    sampler: Sampler,
 }
 
 pub(crate) struct Sampling<'a> {
@@ -93,116 +39,138 @@ pub(crate) struct Sampling<'a> {
     pub(crate) holder: &'a mut HolderState,
 }
 
-#[derive(Debug, Default)]
-struct Measured {
-    gets: Series<GetSample>,
-    puts: Series<PutSample>,
-    /// The time and the weight of each sampled get of a client, as it really went.
-    answered: Series<(Micros, u32)>,
-    current: Counts,
-    previous: Counts,
-}
-
-#[derive(Debug, Default, Clone, Copy)]
-struct Counts {
-    gets: u64,
-    gets_for_writes: u64,
-    gets_with_siblings: u64,
-    gets_compared: u64,
-    gets_stale: u64,
-    puts: u64,
-}
-
-impl Measured {
-    fn total(&self, count: impl Fn(&Counts) -> u64) -> u64 {
-        count(&self.current) + count(&self.previous)
-    }
-}
-
 impl SamplingState {
-    pub(crate) fn trade_offs(&self, bucket: &Bucket) -> TradeOffs {
-        let Some(measured) = self.buckets.get(bucket) else { return TradeOffs::default() };
-        let spread_of = |put: &PutSample| {
-            let mut replicas = put.copies.iter().filter(|copy| copy.is_replica);
-            let slowest = replicas.try_fold(0, |slowest, copy| Some(copy.took?.max(slowest)))?;
-            Some(Duration::from_micros(slowest.into()))
-        };
-        let spread: Vec<Duration> = measured.puts.iter().filter_map(spread_of).collect();
-        TradeOffs {
-            gets: measured.total(|counts| counts.gets),
-            gets_with_siblings: measured.total(|counts| counts.gets_with_siblings),
-            gets_compared: measured.total(|counts| counts.gets_compared),
-            gets_stale: measured.total(|counts| counts.gets_stale),
-            puts_incomplete: (measured.puts.len() - spread.len()) as u64,
-            spread,
-        }
+    pub(crate) fn sampler(&self) -> &Sampler {
+        &self.sampler
     }
 
-    /// See [`Node::time_at_listeners`](crate::Node::time_at_listeners).
-    pub(crate) fn time_at_listeners(
-        &self,
-        now: Instant,
-        bucket: &Bucket,
-        quartiles: [Duration; 3],
-    ) -> Duration {
-        let recent = self.buckets.get(bucket).map(|measured| measured.answered.within(now, MINUTE));
-        let mut gets: Vec<(Micros, u32)> = recent.into_iter().flatten().copied().collect();
-        if gets.len() < ANSWERED_MIN {
-            return Duration::ZERO;
-        }
-        gets.sort_unstable();
-        let all: u64 = gets.iter().map(|(_, weight)| u64::from(*weight)).sum();
-        let added = |(quarters, at_listeners): (u64, Duration)| {
-            let mut passed = 0;
-            let (took, _) = gets.iter().find(|(_, weight)| {
-                passed += u64::from(*weight);
-                4 * passed >= quarters * all
-            })?;
-            Some(at_listeners.saturating_sub(Duration::from_micros((*took).into())))
-        };
-        // Where gets are either local or far, one quartile may fall on either side of the gap.
-        (1..).zip(quartiles).filter_map(added).min().unwrap_or_default()
+    pub(crate) fn store_began(&mut self, now: Instant, store: StoreId, durability: Durability) {
+        self.sampler.store_began(now, store.0, durability);
     }
 
-    /// A bucket's samples, at most `most` of each kind.
-    pub(crate) fn samples(&self, bucket: &Bucket, most: usize) -> Samples {
-        let (synced_stores, buffered_stores) = self.stores.samples(most);
-        let mut samples = Samples { synced_stores, buffered_stores, ..Samples::default() };
-        if let Some(measured) = self.buckets.get(bucket) {
-            let gets = measured.total(|counts| counts.gets + counts.gets_for_writes);
-            let puts = measured.total(|counts| counts.puts);
-            samples.gets = measured.gets.standing_for(gets, most, |get| &mut get.weight);
-            samples.puts = measured.puts.standing_for(puts, most, |put| &mut put.weight);
-        }
-        samples
+    pub(crate) fn store_ended(&mut self, now: Instant, store: StoreId) {
+        self.sampler.store_ended(now, store.0);
     }
 }
 
 impl Sampling<'_> {
-    /// Ends the samples whose answers are overdue, and forgets what is old or has lost its SLA.
     pub(crate) fn tick(&mut self) {
-        let Some(began) = self.state.period else { return };
-        let now = self.base.now.monotonic;
         let patience = self.base.config.timing.request_timeout;
-        self.end_gets(|get| now.saturating_since(get.began()) >= patience);
-        self.end_puts(|put| now.saturating_since(put.began()) >= patience);
-        let state = &mut *self.state;
-        state.buckets.retain(|bucket, _| self.buckets.table().sla(bucket).is_some());
-        if state.buckets.is_empty() {
-            *state = SamplingState::default();
-        } else if now.saturating_since(began) >= PERIOD {
-            state.period = Some(now);
-            state.stores.forget_before(began);
-            for measured in state.buckets.values_mut() {
-                measured.previous = core::mem::take(&mut measured.current);
-                measured.gets.forget_before(began);
-                measured.puts.forget_before(began);
-                measured.answered.forget_before(began);
-            }
+        let has_sla = |bucket: &Bucket| self.buckets.table().sla(bucket).is_some();
+        self.state.sampler.tick(self.base.now.monotonic, patience, has_sla);
+    }
+
+    /// Counts a get. Returns its weight if it shall be [watched](Self::watch_get).
+    pub(crate) fn count_get(&mut self, bucket: &Bucket, is_for_write: bool) -> Option<u32> {
+        self.buckets.table().sla(bucket)?;
+        self.state.sampler.count_get(self.base.now.monotonic, bucket, is_for_write)
+    }
+
+    /// Reads the key at the replicas that the get leaves out, and asks all replicas for their recent puts.
+    pub(crate) fn watch_get(&mut self, get: OperationId, start: &GetStart<'_>, weight: u32) {
+        let GetStart { name, position, asked, .. } = *start;
+        let partition = self.registers.partition_of(position);
+        let replicas = self.base.ranked(self.registers.read_set(partition).iter());
+        let questions = self.base.new_operation();
+        let deadline = self.base.now.monotonic + self.base.config.timing.request_timeout;
+        for node in replicas.iter().filter(|node| !asked.contains(node)) {
+            let question = ReplicaRead {
+                operation: questions,
+                name: name.clone(),
+                register: Some(self.registers.tag(partition)),
+                value_bytes_max: INLINE_VALUE_BYTES,
+                known: None,
+                remaining_ms: self.base.remaining_ms(deadline),
+            };
+            self.holder().ask_replica(*node, position, question);
+        }
+        let mut recalling = replicas.clone();
+        recalling.retain(|node| self.ask_recent_puts(*node, questions, Some(position)));
+        let questions =
+            Questions { operation: questions, here: self.base.here, replicas, recalling };
+        let now = (self.base.now.monotonic, self.wall());
+        self.state.sampler.watch_get(now, get, start, questions, weight);
+    }
+
+    pub(crate) fn read_answered(&mut self, id: OperationId, from: NodeId, outcome: &ReadOutcome) {
+        self.state.sampler.read_answered(self.base.now.monotonic, id, from, outcome);
+    }
+
+    pub(crate) fn get_answered(&mut self, id: OperationId, answer: &Record) {
+        self.state.sampler.get_answered(self.base.now.monotonic, id, answer);
+    }
+
+    pub(crate) fn siblings_returned(&mut self, bucket: &Bucket) {
+        self.state.sampler.siblings_returned(bucket);
+    }
+
+    /// A put goes to its key's slot. Its client has asked the node `entry`.
+    pub(crate) fn put_began(
+        &mut self,
+        operation: OperationId,
+        bucket: &Bucket,
+        entry: NodeId,
+        reads_first: bool,
+    ) {
+        let now = self.base.now.monotonic;
+        if self.buckets.table().sla(bucket).is_some()
+            && let Some(weight) = self.state.sampler.count_put(now, bucket)
+        {
+            let durability = self.buckets.get(bucket).settings.durability;
+            let start = PutStart { bucket, entry, reads_first, durability };
+            self.state.sampler.watch_put(now, operation, &start, weight);
         }
     }
 
-    /// A node has answered `AskRecentPuts`.
+    /// The slot has minted a put's version, which now leaves for the other holders.
+    pub(crate) fn put_sent(
+        &mut self,
+        operation: OperationId,
+        bucket: &Bucket,
+        position: Position,
+        dot: Dot,
+    ) {
+        if !self.state.sampler.is_measured(bucket) {
+            return;
+        }
+        let wall = self.wall();
+        let Some(entry) = self.state.sampler.put_sent(wall, operation, position, dot) else {
+            return;
+        };
+        let replicas = self.registers.read_set(self.registers.partition_of(position));
+        let mut travelling: Vec<NodeId> = replicas.iter().filter(|node| *node != entry).collect();
+        travelling.push(entry);
+        travelling.retain(|node| self.ask_recent_puts(*node, operation, None));
+        self.state.sampler.copies_sent(
+            self.base.now.monotonic,
+            operation,
+            replicas.iter(),
+            travelling,
+        );
+    }
+
+    pub(crate) fn copy_answered(&mut self, id: OperationId, from: NodeId, outcome: WriteOutcome) {
+        self.state.sampler.copy_answered(self.base.now.monotonic, id, from, outcome);
+    }
+
+    pub(crate) fn put_acknowledged(&mut self, operation: OperationId, bucket: &Bucket) {
+        if self.state.sampler.is_measured(bucket) {
+            self.state.sampler.put_acknowledged(self.wall(), operation);
+        }
+    }
+
+    pub(crate) fn recent_puts_asked(
+        &mut self,
+        from: NodeId,
+        operation: OperationId,
+        position: Option<Position>,
+    ) {
+        let recent_puts = |position| self.state.sampler.recent_puts(self.wall(), position);
+        let puts = position.map(recent_puts).unwrap_or_default();
+        let answer = PeerMessage::RecentPuts { operation, wall: self.wall(), puts };
+        self.base.send(from, Lane::Foreground(0), answer);
+    }
+
     pub(crate) fn recent_puts_received(
         &mut self,
         from: NodeId,
@@ -210,18 +178,13 @@ impl Sampling<'_> {
         wall: WallTime,
         puts: Vec<RecentPut>,
     ) {
-        self.round_trip_ended(operation, from);
-        self.puts_of_key_received(operation, from, wall, puts);
-    }
-
-    /// What was measured of a bucket; `None` unless it has an SLA.
-    fn measured(&mut self, bucket: &Bucket) -> Option<&mut Measured> {
-        self.buckets.table().sla(bucket)?;
-        if !self.state.buckets.contains_key(bucket) {
-            self.state.buckets.insert(bucket.clone(), Measured::default());
-            self.state.period.get_or_insert(self.base.now.monotonic);
-        }
-        self.state.buckets.get_mut(bucket)
+        self.state.sampler.recent_puts_received(
+            self.base.now.monotonic,
+            from,
+            operation,
+            wall,
+            puts,
+        );
     }
 
     /// Sends `AskRecentPuts`. Returns false if the node cannot be asked.
@@ -248,8 +211,4 @@ impl Sampling<'_> {
         let Self { holder: state, base, membership, registers, buckets, .. } = self;
         Holder { state, base, membership, registers, buckets }
     }
-}
-
-fn micros(duration: Duration) -> Micros {
-    Micros::try_from(duration.as_micros()).unwrap_or(Micros::MAX)
 }

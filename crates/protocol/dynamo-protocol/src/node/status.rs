@@ -51,14 +51,14 @@ impl Node {
     /// What a bucket has lately traded for speed at this node. Nothing is counted without an SLA.
     #[must_use]
     pub fn trade_offs(&self, bucket: &Bucket) -> TradeOffs {
-        self.sampling.trade_offs(bucket)
+        self.sampling.sampler().trade_offs(bucket)
     }
 
     /// This node's latest samples of a bucket with an SLA, at most `most` of each kind.
     #[must_use]
     pub fn samples(&self, bucket: &Bucket, most: usize) -> Samples {
         let counts_by_zone = self.placement.zones().is_some();
-        Samples { counts_by_zone, ..self.sampling.samples(bucket, most) }
+        Samples { counts_by_zone, ..self.sampling.sampler().samples(bucket, most) }
     }
 
     /// How much longer a request of a bucket with an SLA takes at the shell's listeners than in this
@@ -66,7 +66,7 @@ impl Node {
     /// Zero if too few of them were sampled.
     #[must_use]
     pub fn time_at_listeners(&self, bucket: &Bucket, quartiles: [Duration; 3]) -> Duration {
-        self.sampling.time_at_listeners(self.base.now.monotonic, bucket, quartiles)
+        self.sampling.sampler().time_at_listeners(self.base.now.monotonic, bucket, quartiles)
     }
 
     /// The other members that this node has no link to.

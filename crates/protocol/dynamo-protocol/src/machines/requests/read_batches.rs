@@ -10,6 +10,7 @@ use core::time::Duration;
 use dynamo_coordination::get::{DegradedGet, Get, GetPlan};
 use dynamo_messages::Failure;
 use dynamo_ring::ReplicaSet;
+use dynamo_sampling::GetStart;
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Instant, NodeId, RegisterTag, Replication};
 use smallvec::SmallVec;
@@ -19,7 +20,6 @@ use super::gets::{GetPurpose, Query};
 use super::operations::GetOperation;
 use crate::machines::base::Base;
 use crate::machines::base::replies::enough;
-use crate::machines::sampling::GetStart;
 
 /// With at most this many operations under way, the node counts as nearly idle. A get then asks all
 /// replicas at once: the capacity is free, and a slow replica delays nobody.

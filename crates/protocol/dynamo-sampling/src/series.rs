@@ -24,7 +24,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The series counts events between samples, and does not wait for a time. A time would favour the
 /// first event after a pause, and miss the many that arrive during a stall.
 #[derive(Debug)]
-pub(super) struct Series<T> {
+pub(crate) struct Series<T> {
     samples: VecDeque<(Instant, T)>,
     /// The average number of events from one sample to the next.
     stride: u32,
@@ -57,7 +57,7 @@ impl<T> Default for Series<T> {
 impl<T> Series<T> {
     /// Counts an event. If it is to be sampled, returns the number of events that it stands for.
     /// The series shares the node's pace with those of `buckets` buckets in all.
-    pub(super) fn pick(&mut self, now: Instant, buckets: usize) -> Option<u32> {
+    pub(crate) fn pick(&mut self, now: Instant, buckets: usize) -> Option<u32> {
         let is_new = self.samples.len() < SAMPLES_MAX / 2;
         let pace = if is_new { FIRST_SAMPLES_PER_SECOND } else { SAMPLES_PER_SECOND };
         let sharing = u32::try_from(buckets.div_ceil(BUCKETS_AT_FULL_PACE)).unwrap_or(u32::MAX);
@@ -84,42 +84,42 @@ impl<T> Series<T> {
         Some(core::mem::take(&mut self.passed))
     }
 
-    pub(super) fn push(&mut self, now: Instant, sample: T) {
+    pub(crate) fn push(&mut self, now: Instant, sample: T) {
         if self.samples.len() == SAMPLES_MAX {
             self.samples.pop_front();
         }
         self.samples.push_back((now, sample));
     }
 
-    pub(super) fn forget_before(&mut self, moment: Instant) {
+    pub(crate) fn forget_before(&mut self, moment: Instant) {
         self.samples.retain(|(at, _)| *at >= moment);
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.samples.len()
     }
 
     /// The samples that are at most this old.
-    pub(super) fn within(&self, now: Instant, age: Duration) -> impl Iterator<Item = &T> {
+    pub(crate) fn within(&self, now: Instant, age: Duration) -> impl Iterator<Item = &T> {
         let recent = self.samples.iter().filter(move |(at, _)| now.saturating_since(*at) <= age);
         recent.map(|(_, sample)| sample)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.samples.iter().map(|(_, sample)| sample)
     }
 }
 
 impl<T: Clone> Series<T> {
     /// At most `most` samples, evenly spread.
-    pub(super) fn thinned(&self, most: usize) -> Vec<T> {
+    pub(crate) fn thinned(&self, most: usize) -> Vec<T> {
         let (all, count) = (self.len(), self.len().min(most));
         (0..count).map(|index| self.samples[index * all / count].1.clone()).collect()
     }
 
     /// Like [`thinned`](Self::thinned), with weights that add up to this many requests. A busy
     /// series covers less time than a quiet one, so their own weights could not be compared.
-    pub(super) fn standing_for(
+    pub(crate) fn standing_for(
         &self,
         requests: u64,
         most: usize,

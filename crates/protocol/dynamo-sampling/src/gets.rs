@@ -8,30 +8,48 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use dynamo_coordination::get::INLINE_VALUE_BYTES;
 use dynamo_messages::samples::{GetSample, NearbyPut, ReadSample, RecentPut};
-use dynamo_messages::{OperationId, PiecePlace, ReadOutcome, ReplicaRead};
+use dynamo_messages::{OperationId, PiecePlace, ReadOutcome};
 use dynamo_types::{Bucket, Instant, NodeId, ObjectName, Position, WallTime};
 use dynamo_versioning::{Dot, Record, Sibling};
 
-use super::{RECENT, Sampling, WATCHED_MAX, micros};
+use crate::{RECENT, Sampler, WATCHED_MAX, micros};
 
 /// How a get begins.
-pub(crate) struct GetStart<'a> {
-    pub(crate) name: &'a ObjectName,
-    pub(crate) position: Position,
+#[derive(Debug)]
+pub struct GetStart<'a> {
+    /// The object that the get reads.
+    pub name: &'a ObjectName,
+    /// The object's position on the ring.
+    pub position: Position,
     /// The replicas that the get asks at once.
-    pub(crate) asked: &'a [NodeId],
-    pub(crate) is_for_write: bool,
-    pub(crate) is_node_idle: bool,
-    pub(crate) hedge_delay: Duration,
+    pub asked: &'a [NodeId],
+    /// Whether a write needs the get, so that no client sees its answer.
+    pub is_for_write: bool,
+    /// A nearly idle node asks all replicas.
+    pub is_node_idle: bool,
+    /// How long the get waits before it asks one more replica.
+    pub hedge_delay: Duration,
+}
+
+/// What the node has asked for a sampled get, in addition to the get's own reads.
+#[derive(Debug)]
+pub struct Questions {
+    /// The operation that the answers will carry.
+    pub operation: OperationId,
+    /// The asking node.
+    pub here: NodeId,
+    /// The replicas that read the key, for the get or for the sample, best first.
+    pub replicas: Vec<NodeId>,
+    /// The replicas that were asked for their recent puts.
+    pub recalling: Vec<NodeId>,
 }
 
 /// A sampled get that still waits for answers.
 #[derive(Debug)]
-pub(super) struct WatchedGet {
+pub(crate) struct WatchedGet {
     get: OperationId,
-    /// The operation of this machine's own questions.
+    /// The operation of the sample's own questions.
     questions: OperationId,
     bucket: Bucket,
     began: (Instant, WallTime),
@@ -56,35 +74,27 @@ struct PutOfKey {
     acknowledged: Option<i32>,
 }
 
-impl Sampling<'_> {
-    /// Counts a get. Returns its weight if it shall be [watched](Self::watch_get).
-    pub(crate) fn count_get(&mut self, bucket: &Bucket, is_for_write: bool) -> Option<u32> {
-        let (now, buckets) = (self.base.now.monotonic, self.state.buckets.len());
-        let measured = self.measured(bucket)?;
+impl Sampler {
+    /// Counts a get of a bucket with an SLA. Returns its weight if it shall be [watched](Self::watch_get).
+    pub fn count_get(&mut self, now: Instant, bucket: &Bucket, is_for_write: bool) -> Option<u32> {
+        let buckets = self.buckets.len();
+        let measured = self.measured(now, bucket)?;
         measured.current.gets += u64::from(!is_for_write);
         measured.current.gets_for_writes += u64::from(is_for_write);
-        measured.gets.pick(now, buckets).filter(|_| self.state.gets.len() < WATCHED_MAX)
+        measured.gets.pick(now, buckets).filter(|_| self.gets.len() < WATCHED_MAX)
     }
 
-    pub(crate) fn watch_get(&mut self, get: OperationId, start: &GetStart<'_>, weight: u32) {
-        let GetStart { name, position, asked, is_for_write, is_node_idle, hedge_delay } = *start;
-        let partition = self.registers.partition_of(position);
-        let replicas = self.base.ranked(self.registers.read_set(partition).iter());
-        let questions = self.base.new_operation();
-        let deadline = self.base.now.monotonic + self.base.config.timing.request_timeout;
-        for node in replicas.iter().filter(|node| !asked.contains(node)) {
-            let question = ReplicaRead {
-                operation: questions,
-                name: name.clone(),
-                register: Some(self.registers.tag(partition)),
-                value_bytes_max: INLINE_VALUE_BYTES,
-                known: None,
-                remaining_ms: self.base.remaining_ms(deadline),
-            };
-            self.holder().ask_replica(*node, position, question);
-        }
-        let mut recalling = replicas.clone();
-        recalling.retain(|node| self.ask_recent_puts(*node, questions, Some(position)));
+    /// Watches a get that [`count_get`](Self::count_get) has chosen, until all answers are in.
+    pub fn watch_get(
+        &mut self,
+        (now, wall): (Instant, WallTime),
+        get: OperationId,
+        start: &GetStart<'_>,
+        questions: Questions,
+        weight: u32,
+    ) {
+        let GetStart { name, position, is_for_write, is_node_idle, hedge_delay, .. } = *start;
+        let Questions { operation: questions, here, replicas, recalling } = questions;
         let unanswered = |node: &NodeId| ReadSample { node: *node, took: None, lags: false };
         let sample = GetSample {
             weight,
@@ -99,7 +109,7 @@ impl Sampling<'_> {
             get,
             questions,
             bucket: name.bucket.clone(),
-            began: (self.base.now.monotonic, self.wall()),
+            began: (now, wall),
             reading: replicas,
             recalling,
             answer: None,
@@ -107,44 +117,53 @@ impl Sampling<'_> {
             puts: Vec::new(),
             sample,
         };
-        watched.note_puts(self.base.here, self.wall(), self.recent_puts(position));
-        self.state.gets.push(watched);
+        watched.note_puts(here, wall, self.recent_puts(wall, position));
+        self.gets.push(watched);
     }
 
     /// A node, which may be this one, has answered a read of any operation.
-    pub(crate) fn read_answered(&mut self, id: OperationId, from: NodeId, outcome: &ReadOutcome) {
+    #[inline]
+    pub fn read_answered(
+        &mut self,
+        now: Instant,
+        id: OperationId,
+        from: NodeId,
+        outcome: &ReadOutcome,
+    ) {
         let is_awaited = |get: &&mut WatchedGet| {
             (get.get == id || get.questions == id) && get.reading.contains(&from)
         };
-        let Some(watched) = self.state.gets.iter_mut().find(is_awaited) else { return };
-        watched.note_read(self.base.now.monotonic, from, outcome);
-        self.end_gets(WatchedGet::is_complete);
+        let Some(watched) = self.gets.iter_mut().find(is_awaited) else { return };
+        watched.note_read(now, from, outcome);
+        self.end_gets(now, WatchedGet::is_complete);
     }
 
     /// A get has its answer.
-    pub(crate) fn get_answered(&mut self, id: OperationId, answer: &Record) {
-        let Some(watched) = self.state.gets.iter_mut().find(|get| get.get == id) else { return };
+    #[inline]
+    pub fn get_answered(&mut self, now: Instant, id: OperationId, answer: &Record) {
+        let Some(watched) = self.gets.iter_mut().find(|get| get.get == id) else { return };
         watched.answer = Some(answer.without_values());
-        if let Some(measured) = self.state.buckets.get_mut(&watched.bucket)
+        if let Some(measured) = self.buckets.get_mut(&watched.bucket)
             && !watched.sample.is_for_write
         {
-            let now = self.base.now.monotonic;
             let took = micros(now.saturating_since(watched.began()));
             measured.answered.push(now, (took, watched.sample.weight));
         }
-        self.end_gets(WatchedGet::is_complete);
+        self.end_gets(now, WatchedGet::is_complete);
     }
 
     /// A client's get returns several values.
-    pub(crate) fn siblings_returned(&mut self, bucket: &Bucket) {
-        if let Some(measured) = self.state.buckets.get_mut(bucket) {
+    #[inline]
+    pub fn siblings_returned(&mut self, bucket: &Bucket) {
+        if let Some(measured) = self.buckets.get_mut(bucket) {
             measured.current.gets_with_siblings += 1;
         }
     }
 
     /// A replica has named its recent puts of a sampled get's key, when its clock showed `wall`.
-    pub(super) fn puts_of_key_received(
+    pub(crate) fn puts_of_key_received(
         &mut self,
+        now: Instant,
         id: OperationId,
         from: NodeId,
         wall: WallTime,
@@ -152,35 +171,34 @@ impl Sampling<'_> {
     ) {
         let is_awaited =
             |get: &&mut WatchedGet| get.questions == id && get.recalling.contains(&from);
-        let Some(watched) = self.state.gets.iter_mut().find(is_awaited) else { return };
+        let Some(watched) = self.gets.iter_mut().find(is_awaited) else { return };
         watched.recalling.retain(|node| *node != from);
         let (asked, began) = watched.began;
-        let round_trip = u64::from(micros(self.base.now.monotonic.saturating_since(asked)));
+        let round_trip = u64::from(micros(now.saturating_since(asked)));
         // If both clocks agree, the replica has read its own between the question and the answer.
         // Otherwise, assume that it did so halfway.
         let clocks_agree = wall.0.checked_sub(began.0).is_some_and(|later| later <= round_trip);
         let halfway = WallTime(wall.0.saturating_sub(round_trip / 2));
         watched.note_puts(from, if clocks_agree { began } else { halfway }, puts);
-        self.end_gets(WatchedGet::is_complete);
+        self.end_gets(now, WatchedGet::is_complete);
     }
 
     /// Turns the watched gets that have ended into samples.
-    pub(super) fn end_gets(&mut self, has_ended: impl Fn(&WatchedGet) -> bool) {
-        let state = &mut *self.state;
-        for ended in state.gets.extract_if(.., |get| has_ended(get)) {
-            let Some(measured) = state.buckets.get_mut(&ended.bucket) else { continue };
+    pub(crate) fn end_gets(&mut self, now: Instant, has_ended: impl Fn(&WatchedGet) -> bool) {
+        for ended in self.gets.extract_if(.., |get| has_ended(get)) {
+            let Some(measured) = self.buckets.get_mut(&ended.bucket) else { continue };
             if let Some(answer) = ended.answer.as_ref().filter(|_| !ended.sample.is_for_write) {
                 let gets = u64::from(ended.sample.weight);
                 measured.current.gets_compared += gets;
                 measured.current.gets_stale += if ended.is_stale(answer) { gets } else { 0 };
             }
-            measured.gets.push(self.base.now.monotonic, ended.into_sample());
+            measured.gets.push(now, ended.into_sample());
         }
     }
 }
 
 impl WatchedGet {
-    pub(super) fn began(&self) -> Instant {
+    pub(crate) fn began(&self) -> Instant {
         self.began.0
     }
 

@@ -6,9 +6,8 @@ use alloc::vec::Vec;
 use dynamo_messages::samples::Micros;
 use dynamo_types::{Durability, Instant};
 
-use super::series::Series;
-use super::{SamplingState, WATCHED_MAX, micros};
-use crate::effect::StoreId;
+use crate::series::Series;
+use crate::{Sampler, WATCHED_MAX, micros};
 
 /// With fewer buffered stores, their slowest hundredth is unknown.
 const BUFFERED_STORES_MIN: usize = 100;
@@ -16,7 +15,7 @@ const BUFFERED_STORES_MIN: usize = 100;
 const APPEND: Micros = 100;
 
 #[derive(Debug, Default)]
-pub(super) struct Stores {
+pub(crate) struct Stores {
     synced: Series<Micros>,
     buffered: Series<Micros>,
     /// What the synced stores would have taken without their own sync.
@@ -26,7 +25,7 @@ pub(super) struct Stores {
 
 #[derive(Debug)]
 struct WatchedStore {
-    store: StoreId,
+    store: u64,
     durability: Durability,
     began: Instant,
     /// When the first other store ended meanwhile.
@@ -35,13 +34,13 @@ struct WatchedStore {
 
 impl Stores {
     /// The synced and the buffered stores of [`Samples`](dynamo_messages::samples::Samples).
-    pub(super) fn samples(&self, most: usize) -> (Vec<Micros>, Vec<Micros>) {
+    pub(crate) fn samples(&self, most: usize) -> (Vec<Micros>, Vec<Micros>) {
         let has_buffered = self.buffered.len() >= BUFFERED_STORES_MIN;
         let buffered = if has_buffered { &self.buffered } else { &self.estimated };
         (self.synced.thinned(most), buffered.thinned(most))
     }
 
-    pub(super) fn forget_before(&mut self, moment: Instant) {
+    pub(crate) fn forget_before(&mut self, moment: Instant) {
         for series in [&mut self.synced, &mut self.buffered, &mut self.estimated] {
             series.forget_before(moment);
         }
@@ -55,9 +54,10 @@ impl Stores {
     }
 }
 
-impl SamplingState {
-    /// The disk gets a store. It is sampled only while some bucket is measured.
-    pub(crate) fn store_began(&mut self, now: Instant, store: StoreId, durability: Durability) {
+impl Sampler {
+    /// The disk gets the store with this id. It is sampled only while some bucket is measured.
+    #[inline]
+    pub fn store_began(&mut self, now: Instant, store: u64, durability: Durability) {
         let stores = &mut self.stores;
         if !self.buckets.is_empty()
             && stores.series(durability).pick(now, 1).is_some()
@@ -67,7 +67,9 @@ impl SamplingState {
         }
     }
 
-    pub(crate) fn store_ended(&mut self, now: Instant, store: StoreId) {
+    /// Call this for every store, sampled or not: its end shows when the disk was free for the others.
+    #[inline]
+    pub fn store_ended(&mut self, now: Instant, store: u64) {
         let stores = &mut self.stores;
         let place = stores.watched.iter().position(|watched| watched.store == store);
         if let Some(ended) = place.map(|place| stores.watched.swap_remove(place)) {
