@@ -24,8 +24,11 @@ use crate::{crates, programs, release, setup, tools};
 
 /// Each library, with a crate that was split off from it. That crate's only released items are those that
 /// the library re-exports, so the two are compared as one.
-const SPLIT_OFF: [(&str, &str); 2] =
-    [("dynamo-protocol", "dynamo-replica"), ("dynamo-protocol", "dynamo-sampling")];
+const SPLIT_OFF: [(&str, &str); 3] = [
+    ("dynamo-protocol", "dynamo-replica"),
+    ("dynamo-protocol", "dynamo-sampling"),
+    ("dynamo-protocol", "dynamo-tenants"),
+];
 
 /// The exhaustive types that may change: their library, their names, and the lints that they are exempt
 /// from. `docs/internals/changing-formats.md` says how to extend any other type.

@@ -13,7 +13,7 @@ const LAYERS: [&str; 6] = ["model", "protocol", "io", "server", "app", "check"];
 const RESTRICTED: [(&str, &str); 9] = [
     ("ring versioning merkle", "types"),
     // These meet only in dynamo-replica and dynamo-protocol.
-    ("coordination repair membership register ledger sampling", "model"),
+    ("coordination repair membership register ledger sampling tenants", "model"),
     // These know nothing of Dynamo.
     ("storage transport tls text lua", ""),
     // A listener names neither the state machine nor storage.

@@ -11,10 +11,7 @@ use dynamo_types::{Format, NodeId};
 use crate::effect::{LoadId, ScanId, StoreId};
 
 pub use dynamo_replica::{LoadedRow, ScannedRow, StoreResult};
-
-/// Identifies one client request. The shell chooses the id, and never uses it twice in a process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ClientId(pub u64);
+pub use dynamo_tenants::ClientId;
 
 /// Something that happened outside the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]

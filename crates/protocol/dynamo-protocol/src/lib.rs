@@ -31,7 +31,6 @@ mod memory_disk;
 pub mod node;
 mod options;
 mod registers;
-pub mod sharing;
 
 pub use config::{
     Announcement, MemberInfo, NodeConfig, Recovered, SETTLING_PERIOD_DEFAULT, Timing,
@@ -44,6 +43,8 @@ pub use dynamo_replica::{
 };
 #[doc(inline)]
 pub use dynamo_replica::{counters, rows, trace};
+#[doc(inline)]
+pub use dynamo_tenants::sharing;
 pub use effect::{Column, Effect, Lane, LoadId, ScanId, StoreId, StoreWrite};
 pub use event::{ClientId, Event, LoadedRow, ScannedRow, StoreResult};
 pub use long_work::{FinishedWork, LongWork};

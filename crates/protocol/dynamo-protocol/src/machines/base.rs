@@ -6,7 +6,6 @@ mod lanes;
 mod operations;
 mod outbox;
 pub(crate) mod replies;
-mod request_counts;
 mod send_windows;
 
 use alloc::collections::{BTreeMap, VecDeque};
@@ -19,6 +18,7 @@ use dynamo_membership::{PeerHealth, Probes, Rank, Ranking};
 use dynamo_messages::{Failure, Invalid, OperationId, Options, PeerMessage, Reply};
 use dynamo_repair::large_writes::LargeWrites;
 use dynamo_replica::Replica;
+use dynamo_tenants::RequestCounts;
 use dynamo_types::limits::TIMEOUT_MS_MAX;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::small_map::SmallMap;
@@ -33,7 +33,6 @@ use crate::registers::Registers;
 use budget::BackgroundBudget;
 use operations::Operations;
 use outbox::Outbox;
-use request_counts::RequestCounts;
 use send_windows::SendWindows;
 
 pub(crate) use budget::{

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use dynamo_types::Instant;
 
-use crate::event::ClientId;
+use crate::ClientId;
 use crate::sharing::{SharedLimit, Tenant};
 
 /// A throttled tenant may always have this many requests in progress. The default limits allow as many to one native
@@ -22,7 +22,7 @@ const PRESENCE: Duration = Duration::from_secs(30);
 
 /// The requests of this node's clients, and those that other nodes have forwarded.
 #[derive(Debug, Default)]
-pub(crate) struct RequestCounts {
+pub struct RequestCounts {
     total: usize,
     /// At most [`Tenant::COUNT`] entries. `None` if tenants are not told apart.
     of_tenants: Option<Vec<TenantCounts>>,
@@ -45,20 +45,26 @@ struct TenantCounts {
 }
 
 impl RequestCounts {
-    pub(crate) fn distinguish_tenants(&mut self) {
+    /// From now on, the id of a request specifies its tenant. Before, all requests have the default tenant.
+    pub fn distinguish_tenants(&mut self) {
         self.of_tenants.get_or_insert_default();
     }
 
-    pub(crate) fn total(&self) -> usize {
+    /// The requests in progress, forwarded ones included.
+    #[inline]
+    pub fn total(&self) -> usize {
         self.total
     }
 
-    pub(crate) fn tenant_of(&self, client: ClientId) -> Tenant {
+    /// The default tenant, unless tenants are [distinguished](Self::distinguish_tenants).
+    #[inline]
+    pub fn tenant_of(&self, client: ClientId) -> Tenant {
         if self.of_tenants.is_some() { Tenant::of(client) } else { Tenant::default() }
     }
 
     /// Counts a client's request until [`end`](Self::end), and returns whether it may run.
-    pub(crate) fn begin(
+    #[inline]
+    pub fn begin(
         &mut self,
         now: Instant,
         client: ClientId,
@@ -92,7 +98,9 @@ impl RequestCounts {
         may_run
     }
 
-    pub(crate) fn end(&mut self, client: ClientId) {
+    /// Call this once for each [`begin`](Self::begin), even if the request was refused.
+    #[inline]
+    pub fn end(&mut self, client: ClientId) {
         self.total = self.total.saturating_sub(1);
         let tenants = self.of_tenants.as_deref_mut().unwrap_or_default();
         if let Some(counts) = tenants.get_mut(Tenant::of(client).index()) {
@@ -100,18 +108,23 @@ impl RequestCounts {
         }
     }
 
-    pub(crate) fn begin_forwarded(&mut self) {
+    /// Counts another node's request until [`end_forwarded`](Self::end_forwarded).
+    #[inline]
+    pub fn begin_forwarded(&mut self) {
         self.total += 1;
     }
 
     /// Whether the forwarded request that has just begun may run. Its tenant is unknown here. It gets half of the
     /// reserve, so that a flood by this node's clients does not refuse the clients of other nodes.
-    pub(crate) fn allows_forwarded(&self, requests_max: usize) -> bool {
+    #[inline]
+    pub fn allows_forwarded(&self, requests_max: usize) -> bool {
         let held = if self.of_tenants.is_some() { requests_max / 2 } else { self.total };
         SharedLimit::new(requests_max).allows(self.total, held.max(1))
     }
 
-    pub(crate) fn end_forwarded(&mut self) {
+    /// Call this once for each [`begin_forwarded`](Self::begin_forwarded), even if the request was refused.
+    #[inline]
+    pub fn end_forwarded(&mut self) {
         self.total = self.total.saturating_sub(1);
     }
 }

@@ -5,6 +5,7 @@
 //! few requests is still served during a flood, and several flooding tenants converge to equal shares.
 //!
 //! ```
+//! # use dynamo_tenants as dynamo_protocol;
 //! use dynamo_protocol::sharing::SharedLimit;
 //!
 //! let limit = SharedLimit::new(512);
@@ -13,7 +14,7 @@
 //! assert!(limit.allows(513, 1));
 //! ```
 
-use crate::event::ClientId;
+use crate::ClientId;
 
 /// An application whose requests share the node's limits with those of other applications. The I/O driver
 /// numbers the tenants. A request whose sender is unknown belongs to the default tenant.
@@ -67,6 +68,7 @@ pub struct SharedLimit {
 impl SharedLimit {
     /// A limit on a number of requests. Its reserve is an eighth of `max`.
     #[must_use]
+    #[inline]
     pub const fn new(max: usize) -> Self {
         Self { max, ratio: 8 }
     }
@@ -85,6 +87,7 @@ impl SharedLimit {
 
     /// What all tenants together never exceed: the limit plus its reserve.
     #[must_use]
+    #[inline]
     pub const fn ceiling(self) -> usize {
         self.max.saturating_add(self.max / self.ratio)
     }
