@@ -12,9 +12,8 @@
 //! - `machines` has one for each subject: requests, hinted handoff, anti-entropy, membership, the
 //!   transfer of partitions, and so on.
 //! - The crate `dynamo-replica` stores records: one slot per key, dot clocks, and write batches with
-//!   their journal rows.
-//! - `registers` keeps the configuration of every partition: which nodes replicate it, and the
-//!   stage of a change.
+//!   their journal rows. Its `Registers` keeps the configuration of every partition: which nodes
+//!   replicate it, and the stage of a change.
 //! - [`rows`] defines the rows on disk, byte by byte.
 //! - [`config`], [`event`], [`effect`] and [`counters`] form the interface to the shell, and [`trace`]
 //!   that to a checker.
@@ -30,7 +29,6 @@ mod machines;
 mod memory_disk;
 pub mod node;
 mod options;
-mod registers;
 
 pub use config::{
     Announcement, MemberInfo, NodeConfig, Recovered, SETTLING_PERIOD_DEFAULT, Timing,

@@ -18,7 +18,7 @@ use core::time::Duration;
 use dynamo_membership::{DecodeGossipError, SwimEvent};
 use dynamo_messages::Options;
 use dynamo_repair::hinted_handoff::HandoffEvent;
-use dynamo_replica::{Replica, TaskResult};
+use dynamo_replica::{Registers, Replica, TaskResult};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{ActorId, Instant, NodeId, Now, ObjectName};
 use rand_core::{Rng, SeedableRng};
@@ -52,7 +52,6 @@ use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
 use crate::machines::upkeep::{Upkeep, UpkeepState};
 use crate::options::NodeOptions;
-use crate::registers::Registers;
 
 pub use dynamo_messages::OperationId;
 pub use dynamo_sampling::TradeOffs;
@@ -157,7 +156,8 @@ impl Node {
         if membership.status_of(config.node).is_none() {
             return Err(StartError::NotAMember(config.node));
         }
-        let registers = Registers::recover(&config, recovered, &mut counters);
+        let (layout, format) = (&config.layout, config.formats.in_use);
+        let registers = Registers::recover(config.node, layout, format, recovered, &mut counters);
         let removed = removed(membership.members());
         let involved = registers.involving(config.node);
         let standings = involved.map(|id| (id, registers.standing(id, &removed))).collect();

@@ -4,6 +4,8 @@
 //!
 //! - [`Replica`] orders the changes of each key, batches them into stores, and keeps the dot clocks, hash
 //!   trees and change logs that describe the records. `replica.rs` lists its parts.
+//! - [`Registers`] recovers and keeps the configuration of every partition: which nodes replicate it, and the
+//!   stage of a change. The replica's [`Standing`] follows from it.
 //! - [`rows`] defines the rows on disk, byte by byte.
 //!
 //! The owner submits [jobs](Job), passes in the results of the disk, and drains [`Replica::poll_effect`]. The
@@ -23,6 +25,7 @@ mod config;
 pub mod counters;
 mod disk;
 mod long_work;
+mod registers;
 mod replica;
 pub mod rows;
 pub mod trace;
@@ -39,6 +42,7 @@ pub use replica::HintCount;
 pub use config::ReplicaConfig;
 pub use disk::{put_meta, record_in};
 pub use long_work::SHORT_STEPS_MAX;
+pub use registers::{Registers, sets_of};
 pub use replica::{
     Attempt, Chains, CheckOrigin, CheckVerdict, ComparedPage, Comparison, Computation, Copies,
     Cutoff, Divergence, DivergentKey, Garbage, IncomingWrite, IndexPage, Job, LoadOwner, LocalPut,

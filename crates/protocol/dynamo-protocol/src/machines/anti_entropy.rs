@@ -18,7 +18,7 @@ use dynamo_repair::anti_entropy::{
 };
 use dynamo_repair::budget::Work;
 use dynamo_repair::kept_leaves::{KeptLeaves, LeafRecords, Revision};
-use dynamo_replica::{IncomingWrite, Job, LoadOwner, Place, ReplyTo, record_in};
+use dynamo_replica::{IncomingWrite, Job, LoadOwner, Place, Registers, ReplyTo, record_in};
 use dynamo_types::{Instant, NodeId, ObjectName, PartitionId, Position};
 use dynamo_versioning::{Dot, Record, StoredRecord};
 
@@ -28,7 +28,6 @@ use crate::event::{LoadedRow, ScannedRow};
 use crate::machines::base::{Base, Page, SESSION_UNITS, ScanOwner};
 use crate::machines::membership::MembershipState;
 use crate::machines::reports::{Reports, ReportsState};
-use crate::registers::Registers;
 use crate::rows;
 use delayed::{Delayed, Task};
 use pages::PageRead;

@@ -19,7 +19,7 @@ use dynamo_membership::{BucketEntry, BucketRow, BucketTable};
 use dynamo_messages::feed::FeedSetting;
 use dynamo_messages::peer::FORWARDED_SETTINGS_FROM;
 use dynamo_messages::{Failure, Invalid, OperationId, PeerMessage, Reply, ReplyExtras};
-use dynamo_replica::{MetaTag, put_meta};
+use dynamo_replica::{MetaTag, Registers, put_meta};
 use dynamo_types::{
     Bucket, BucketPolicy, BucketSettings, Format, NodeId, Replication, Retention, WallTime,
 };
@@ -28,7 +28,6 @@ use dynamo_versioning::Sibling;
 use crate::config::Recovered;
 use crate::effect::{Column, Lane, StoreWrite};
 use crate::machines::base::{Base, invalid};
-use crate::registers::Registers;
 use crate::rows;
 use known::Known;
 use removals::KnownRemovals;

@@ -16,6 +16,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 use dynamo_messages::{Failure, Invalid, Mutation, Request, RequestExtras, Update};
+use dynamo_replica::Registers;
 use dynamo_types::limits::{
     CONTENT_TYPE_BYTES_MAX, CONTEXTS_PER_PUT_MAX, LINEARIZABLE_VALUE_BYTES_MAX,
 };
@@ -25,7 +26,6 @@ use dynamo_versioning::{ClientContext, Content};
 use crate::machines::base::{Base, invalid};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
-use crate::registers::Registers;
 
 pub(crate) use key_request::{Action, Identity, KeyRequest};
 pub(crate) use options::names_quorum;

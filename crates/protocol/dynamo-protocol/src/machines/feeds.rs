@@ -26,6 +26,7 @@ use dynamo_coordination::feed::{CursorKey, Layout, Roster};
 use dynamo_membership::MemberStatus;
 use dynamo_messages::OperationId;
 use dynamo_messages::feed::LogPage;
+use dynamo_replica::Registers;
 use dynamo_types::{Format, Instant, NodeId};
 
 use crate::config::NodeConfig;
@@ -37,7 +38,6 @@ use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::machines::stragglers::Stragglers;
 use crate::machines::transfers::TransfersState;
-use crate::registers::Registers;
 use followers::Follower;
 pub(crate) use layout::settled_layout;
 use readings::{Reading, Scan};

@@ -33,7 +33,7 @@ use dynamo_repair::budget::Work;
 use dynamo_repair::hinted_handoff::{
     DeliveryId, HandoffConfig, HandoffEffect, HandoffEvent, HintRow, HintedHandoff,
 };
-use dynamo_replica::{IncomingWrite, Job, Place, ReplyTo, is_salted};
+use dynamo_replica::{IncomingWrite, Job, Place, Registers, ReplyTo, is_salted};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{BucketKind, Instant, NodeId, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::{DotSet, Record};
@@ -42,7 +42,6 @@ use crate::effect::Lane;
 use crate::machines::base::{Base, Owner, Page, ScanOwner, units_of_record};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::{PlacementState, Preference};
-use crate::registers::Registers;
 use crate::rows;
 use crate::rows::Hint;
 

@@ -9,13 +9,13 @@ use core::time::Duration;
 
 use dynamo_membership::disk_delays::Disks;
 use dynamo_messages::{HEALTH_FROM, HealthReport, PeerMessage};
+use dynamo_replica::Registers;
 use dynamo_types::{Instant, NodeId};
 
 use crate::effect::Lane;
 use crate::machines::base::Base;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
-use crate::registers::Registers;
 use held_writes::HeldWrites;
 
 pub(crate) use held_writes::HeldWrite;

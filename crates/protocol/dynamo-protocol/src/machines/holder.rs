@@ -23,6 +23,7 @@ use core::time::Duration;
 
 use dynamo_ledger::LedgerNames;
 use dynamo_messages::range::Order;
+use dynamo_replica::Registers;
 use dynamo_types::NodeId;
 use dynamo_types::id_map::IdMap;
 
@@ -30,7 +31,6 @@ use crate::effect::LoadId;
 use crate::machines::base::Base;
 use crate::machines::buckets::BucketsState;
 use crate::machines::membership::MembershipState;
-use crate::registers::Registers;
 use checked_partitions::CheckedPartitions;
 use reads::{PendingRead, READS_PER_QUESTION};
 use walks::Walks;

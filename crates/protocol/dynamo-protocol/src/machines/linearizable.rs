@@ -37,6 +37,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use dynamo_ledger::{LedgerNames, Proposer};
 use dynamo_messages::{Failure, OperationId, Reply};
+use dynamo_replica::Registers;
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{ActorId, Instant, NodeId, PartitionCount, PartitionId};
 
@@ -50,7 +51,6 @@ use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::machines::time::TimeState;
-use crate::registers::Registers;
 use batches::Queued;
 use commands::Parked;
 use full_disks::FullDisks;

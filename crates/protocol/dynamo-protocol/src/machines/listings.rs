@@ -22,6 +22,7 @@ use alloc::collections::VecDeque;
 
 use dynamo_coordination::explain::ExplainEvent;
 use dynamo_messages::{OperationId, Request};
+use dynamo_replica::Registers;
 use dynamo_types::{Instant, NodeId};
 
 use crate::machines::anti_entropy::AntiEntropyState;
@@ -31,7 +32,6 @@ use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
 use crate::machines::stragglers::Stragglers;
 use crate::machines::time::TimeState;
-use crate::registers::Registers;
 use censuses::CensusOperation;
 use counts::Count;
 use deletions::Deletion;

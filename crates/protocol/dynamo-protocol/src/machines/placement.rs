@@ -12,12 +12,12 @@ use bytes::Bytes;
 use dynamo_coordination::put::Zones;
 use dynamo_membership::{MemberStatus, Members, WantedLayout};
 use dynamo_register::{Goal, Register};
+use dynamo_replica::Registers;
 use dynamo_types::{Instant, NodeId, PartitionId};
 
 use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
 use crate::machines::membership::MembershipState;
-use crate::registers::Registers;
 use crate::rows;
 
 pub(crate) use preference::Preference;

@@ -14,13 +14,12 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use dynamo_messages::{ClockReport, KnownBy, PeerMessage};
-use dynamo_replica::{MetaTag, ReportVerdict, put_report, shows_all};
+use dynamo_replica::{MetaTag, Registers, ReportVerdict, put_report, shows_all};
 use dynamo_types::{CheckpointName, NodeId, PartitionId};
 
 use crate::effect::Lane;
 use crate::machines::base::Base;
 use crate::machines::membership::MembershipState;
-use crate::registers::Registers;
 use crate::rows::Report;
 
 /// Reports in one message. At about 100 bytes each, they stay far below a frame.

@@ -47,6 +47,7 @@ use dynamo_coordination::hedge_budget::HedgeBudget;
 use dynamo_membership::LatencyTracker;
 use dynamo_messages::{Failure, Reply};
 use dynamo_repair::ReadRepair;
+use dynamo_replica::Registers;
 use dynamo_types::Instant;
 
 use crate::machines::anti_entropy::AntiEntropyState;
@@ -61,7 +62,6 @@ use crate::machines::membership::MembershipState;
 use crate::machines::placement::{PlacementState, Preference};
 use crate::machines::sampling::{Sampling, SamplingState};
 use crate::machines::time::TimeState;
-use crate::registers::Registers;
 use gets::{GetPurpose, Query};
 use merges::Merges;
 use operations::Operation;

@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use dynamo_coordination::get::INLINE_VALUE_BYTES;
 use dynamo_messages::samples::RecentPut;
 use dynamo_messages::{OperationId, PeerMessage, ReadOutcome, ReplicaRead, WriteOutcome};
+use dynamo_replica::Registers;
 use dynamo_sampling::{GetStart, PutStart, Questions, Sampler};
 use dynamo_types::{Bucket, Durability, Format, Instant, NodeId, Position, WallTime};
 use dynamo_versioning::{Dot, Record};
@@ -19,7 +20,6 @@ use crate::machines::buckets::BucketsState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;
 use crate::machines::time::TimeState;
-use crate::registers::Registers;
 
 /// The format of `AskRecentPuts`.
 const SAMPLING_FROM: Format = Format(3);

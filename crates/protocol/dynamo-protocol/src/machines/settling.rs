@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::{PeerMessage, RENEWALS_FROM};
-use dynamo_replica::NotesWait;
+use dynamo_replica::{NotesWait, Registers};
 use dynamo_types::{Instant, NodeId, PartitionId, RegisterTag, WallTime};
 use dynamo_versioning::DotSet;
 
@@ -23,7 +23,6 @@ use crate::machines::base::Base;
 use crate::machines::handoff::{HandoffState, POSTPONEMENT_MAX};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
-use crate::registers::Registers;
 use backlogs::Backlogs;
 
 /// The longest wait for the hints of a node outside the replica set, if all other members have delivered

@@ -24,6 +24,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use dynamo_messages::{PeerMessage, Reply, Request};
+use dynamo_replica::Registers;
 use dynamo_types::{Instant, NodeId};
 
 use crate::event::ClientId;
@@ -31,7 +32,6 @@ use crate::machines::base::Base;
 use crate::machines::base::replies::OVERLOADED;
 use crate::machines::buckets::BucketsState;
 use crate::machines::membership::MembershipState;
-use crate::registers::Registers;
 use briefing::Briefing;
 use held::Held;
 

@@ -13,7 +13,7 @@ use core::time::Duration;
 
 use dynamo_membership::{ClockOffset, ClusterClock, ClusterTime};
 use dynamo_messages::PeerMessage;
-use dynamo_replica::{MetaTag, put_meta};
+use dynamo_replica::{MetaTag, Registers, put_meta};
 use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
 
 use crate::config::Recovered;
@@ -22,7 +22,6 @@ use crate::effect::{Column, Lane, StoreWrite};
 use crate::machines::base::Base;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
-use crate::registers::Registers;
 use crate::rows;
 use crate::rows::{JournalRow, TimeRow};
 use monotonic::MonotonicClock;

@@ -39,6 +39,7 @@ use alloc::vec::Vec;
 use dynamo_messages::Reply;
 use dynamo_register::Driver;
 use dynamo_repair::budget::Work;
+use dynamo_replica::Registers;
 use dynamo_types::{Instant, NodeId, PartitionId, RegisterTag};
 
 use crate::config::{NodeConfig, Recovered};
@@ -49,7 +50,6 @@ use crate::machines::handoff::HandoffState;
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 use crate::machines::reports::{Reports, ReportsState};
-use crate::registers::Registers;
 use orphans::{Offer, Taken};
 use progress::Handover;
 

@@ -9,7 +9,7 @@ mod sweep;
 use core::time::Duration;
 
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
-use dynamo_replica::{PAGE_BYTES, PAGE_ROWS};
+use dynamo_replica::{PAGE_BYTES, PAGE_ROWS, Registers};
 use dynamo_types::Instant;
 
 use crate::config::NodeConfig;
@@ -17,7 +17,6 @@ use crate::machines::anti_entropy::{AntiEntropy, AntiEntropyState};
 use crate::machines::base::{Base, Page, ROWS_PER_UNIT, ScanOwner};
 use crate::machines::membership::MembershipState;
 use crate::machines::reports::ReportsState;
-use crate::registers::Registers;
 use comparison::Comparisons;
 use sweep::Sweep;
 

@@ -8,13 +8,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_messages::{Failure, Request};
-use dynamo_replica::{MetaTag, put_meta};
+use dynamo_replica::{MetaTag, Registers, put_meta};
 use dynamo_types::Format;
 
 use super::{Buckets, BucketsState};
 use crate::config::Recovered;
 use crate::machines::base::replies::OVERLOADED;
-use crate::registers::Registers;
 use crate::rows;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,12 +3,12 @@
 use alloc::string::ToString;
 
 use dynamo_messages::{Failure, Invalid, Options};
+use dynamo_replica::Registers;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Bucket, BucketSettings, Quorum, Replication};
 
 use super::BucketsState;
 use crate::machines::base::invalid;
-use crate::registers::Registers;
 
 /// A bucket's r and w, and those that a request names in their place.
 #[derive(Debug, Clone, Copy)]

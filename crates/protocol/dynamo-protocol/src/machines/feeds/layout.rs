@@ -3,10 +3,10 @@
 use dynamo_coordination::feed::Layout;
 use dynamo_membership::WantedLayout;
 use dynamo_messages::feed::FEED_QUORUMS_FROM;
+use dynamo_replica::{Registers, sets_of};
 
 use super::Feeds;
 use crate::machines::placement::PlacementState;
-use crate::registers::{Registers, sets_of};
 
 /// The replica sets, if all partitions are where the target layout wants them. A replaced disk causes
 /// reconfigurations that keep their sets, and these do not count as moves.

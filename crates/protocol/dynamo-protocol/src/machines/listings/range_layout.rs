@@ -4,10 +4,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use dynamo_coordination::listing::PartitionGroups;
+use dynamo_replica::Registers;
 use dynamo_types::{NodeId, PartitionId, RegisterTag};
 use smallvec::SmallVec;
-
-use crate::registers::Registers;
 
 #[derive(Debug, Default)]
 pub(super) struct RangeLayout {

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use dynamo_coordination::put::Placement;
 use dynamo_membership::MemberStatus;
 use dynamo_membership::Rank;
-use dynamo_replica::Place;
+use dynamo_replica::{Place, Registers};
 use dynamo_ring::{RingMember, fallbacks};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{NodeId, PartitionId, Position};
@@ -21,7 +21,6 @@ use dynamo_types::{NodeId, PartitionId, Position};
 use super::PlacementState;
 use crate::machines::base::Base;
 use crate::machines::membership::MembershipState;
-use crate::registers::Registers;
 
 /// How many fallbacks may be asked to coordinate a put. If so many healthy nodes refuse it, the
 /// cluster is full or overloaded, and more attempts would only add load.

@@ -8,6 +8,7 @@ use alloc::vec::Vec;
 use dynamo_datatypes::Command;
 use dynamo_membership::Rank;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, Invalid, Options, RESIZING_FROM};
+use dynamo_replica::sets_of;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, NodeId, Position, RegisterTag, Replication};
 use dynamo_versioning::ClientContext;
@@ -22,7 +23,6 @@ use crate::machines::base::invalid;
 use crate::machines::base::replies::{Origin, enough};
 use crate::machines::checks::{Action, Identity, KeyRequest};
 use crate::machines::health::HeldWrite;
-use crate::registers::sets_of;
 
 impl Requests<'_> {
     /// Coordinates a write, or forwards it to a better coordinator.

@@ -6,13 +6,13 @@ use alloc::format;
 use dynamo_membership::WantedLayout;
 use dynamo_messages::{Failure, Invalid, PeerMessage, RESIZING_FROM};
 use dynamo_register::{Answer, Register, Request};
+use dynamo_replica::sets_of;
 use dynamo_ring::RingMember;
 use dynamo_types::Replication;
 
 use super::TransferFacts;
 use super::configurations::shown_in;
 use crate::machines::base::invalid;
-use crate::registers::sets_of;
 
 impl TransferFacts<'_> {
     /// The N that operators last asked for. `None` if a cancel has left sets of several sizes.

@@ -13,15 +13,15 @@ use bytes::Bytes;
 use dynamo_messages::{PeerMessage, RESIZING_FROM};
 use dynamo_register::requests::{holds_leftovers, read_set, write_sets};
 use dynamo_register::{Acceptor, AcceptorState, Memory, Register, Stage};
-use dynamo_replica::{Role, Standing};
-use dynamo_ring::{MixedLayout, ReplicaSet};
+use dynamo_ring::{Layout, MixedLayout, ReplicaSet};
 use dynamo_types::group_digests::{GroupDigests, is_in_groups};
 use dynamo_types::{
-    NodeId, ObjectName, PartitionCount, PartitionId, Position, RegisterTag, Replication,
+    Format, NodeId, ObjectName, PartitionCount, PartitionId, Position, RegisterTag, Replication,
 };
 
-use crate::config::{NodeConfig, Recovered};
 use crate::counters::Counters;
+use crate::disk::Recovered;
+use crate::replica::{Role, Standing};
 use crate::rows;
 
 /// A partition's configuration, with its tag and digest.
@@ -52,6 +52,7 @@ impl Sizes {
     }
 
     /// The sizes that occur, in ascending order.
+    #[inline]
     fn present(&self) -> impl Iterator<Item = Replication> {
         let present = (1..).zip(self.0).filter(|(_, sets)| *sets > 0);
         present.filter_map(|(size, _)| Replication::new(size).ok())
@@ -59,13 +60,14 @@ impl Sizes {
 }
 
 /// The current replica set, and the next one if there is one.
-pub(crate) fn sets_of(register: &Register) -> impl Iterator<Item = ReplicaSet> {
+#[inline]
+pub fn sets_of(register: &Register) -> impl Iterator<Item = ReplicaSet> {
     [register.current].into_iter().chain(register.movement.map(|movement| movement.next))
 }
 
 /// The configurations of all partitions.
 #[derive(Debug)]
-pub(crate) struct Registers {
+pub struct Registers {
     here: NodeId,
     count: PartitionCount,
     sizes: Sizes,
@@ -80,16 +82,18 @@ pub(crate) struct Registers {
 }
 
 impl Registers {
-    /// Starts with the genesis layout, and applies the newer configurations in the database.
-    pub(crate) fn recover(
-        config: &NodeConfig,
+    /// Starts with the genesis layout, and applies the newer configurations in the database. `format` is the
+    /// format that the disk uses.
+    pub fn recover(
+        here: NodeId,
+        layout: &Layout,
+        format: Format,
         recovered: &Recovered,
         counters: &mut Counters,
     ) -> Self {
-        let layout = &config.layout;
         let entries = layout.iter().map(|(_, set)| Entry::of(Register::first(*set))).collect();
         let mut registers = Self {
-            here: config.node,
+            here,
             count: layout.partition_count(),
             sizes: Sizes::default(),
             entries,
@@ -105,7 +109,7 @@ impl Registers {
             let Some(id) = rows::parse_register_key(key) else { continue };
             let state = value.as_ref().and_then(|value| AcceptorState::decode(value).ok());
             let is_sound = |state: &AcceptorState| {
-                config.formats.in_use >= RESIZING_FROM
+                format >= RESIZING_FROM
                     || sets_of(&state.register).all(|set| set.replication() == layout.replication())
             };
             registers.recover_row(id, state.filter(is_sound), counters);
@@ -114,7 +118,7 @@ impl Registers {
             // The disk may hold an older state, or nothing, so this node no longer knows its
             // promises.
             for id in registers.count.partitions() {
-                let acceptor = Acceptor::after_rollback(config.node, registers.state_of(id));
+                let acceptor = Acceptor::after_rollback(here, registers.state_of(id));
                 registers.acceptors.insert(id, acceptor);
             }
         }
@@ -147,73 +151,87 @@ impl Registers {
         known.unwrap_or_else(|| AcceptorState::new(*self.register(id)))
     }
 
+    #[inline]
     fn entry(&self, id: PartitionId) -> &Entry {
         &self.entries[usize::from(id.0)]
     }
 
     /// A partition's configuration, as far as this node knows.
-    pub(crate) fn register(&self, id: PartitionId) -> &Register {
+    #[inline]
+    pub fn register(&self, id: PartitionId) -> &Register {
         &self.entry(id).register
     }
 
     /// The tag that requests for a partition carry.
-    pub(crate) fn tag(&self, id: PartitionId) -> RegisterTag {
+    #[inline]
+    pub fn tag(&self, id: PartitionId) -> RegisterTag {
         self.entry(id).tag
     }
 
     /// The [tag](Self::tag) of each partition.
-    pub(crate) fn tags(&self) -> Vec<RegisterTag> {
+    pub fn tags(&self) -> Vec<RegisterTag> {
         self.entries.iter().map(|entry| entry.tag).collect()
     }
 
     /// The **shown N**: the size of the smallest current or next replica set, so that it holds for every key.
     /// Quorums follow the size of each set instead.
-    pub(crate) fn shown_replication(&self) -> Replication {
+    #[inline]
+    pub fn shown_replication(&self) -> Replication {
         self.sizes.present().next().expect("every partition has a set")
     }
 
     /// Whether all current and next replica sets have one size.
-    pub(crate) fn is_uniform(&self) -> bool {
+    #[inline]
+    pub fn is_uniform(&self) -> bool {
         self.sizes.present().count() == 1
     }
 
     /// The size of the replica set that answers gets.
-    pub(crate) fn read_size(&self, id: PartitionId) -> Replication {
+    #[inline]
+    pub fn read_size(&self, id: PartitionId) -> Replication {
         self.read_set(id).replication()
     }
 
     /// A number that grows whenever a configuration or a promise may have changed. Caches compare it.
-    pub(crate) fn revision(&self) -> u64 {
+    #[inline]
+    pub fn revision(&self) -> u64 {
         self.revision
     }
 
     /// Q, the number of partitions.
-    pub(crate) fn count(&self) -> PartitionCount {
+    #[inline]
+    pub fn count(&self) -> PartitionCount {
         self.count
     }
 
     /// The partition that contains a position.
-    pub(crate) fn partition_of(&self, position: Position) -> PartitionId {
+    #[inline]
+    pub fn partition_of(&self, position: Position) -> PartitionId {
         self.count.partition_of(position)
     }
 
-    pub(crate) fn partition_of_object(&self, name: &ObjectName) -> PartitionId {
+    /// The partition that contains an object's position.
+    #[inline]
+    pub fn partition_of_object(&self, name: &ObjectName) -> PartitionId {
         self.partition_of(Position::of_object(name))
     }
 
     /// The replica set that answers gets.
-    pub(crate) fn read_set(&self, id: PartitionId) -> ReplicaSet {
+    #[inline]
+    pub fn read_set(&self, id: PartitionId) -> ReplicaSet {
         read_set(self.register(id))
     }
 
     /// The replica sets in which a put needs w copies each.
-    pub(crate) fn write_sets(&self, id: PartitionId) -> Vec<ReplicaSet> {
+    #[inline]
+    pub fn write_sets(&self, id: PartitionId) -> Vec<ReplicaSet> {
         write_sets(self.register(id))
     }
 
     /// All nodes that puts must reach, with the replicas that answer gets first. So every replica
     /// that is read from is also written to.
-    pub(crate) fn holders(&self, id: PartitionId) -> Vec<NodeId> {
+    #[inline]
+    pub fn holders(&self, id: PartitionId) -> Vec<NodeId> {
         let read = self.read_set(id);
         let mut holders: Vec<NodeId> = read.iter().collect();
         if self.register(id).movement.is_some() {
@@ -223,41 +241,45 @@ impl Registers {
     }
 
     /// Whether puts must reach a node.
-    pub(crate) fn is_holder(&self, id: PartitionId, node: NodeId) -> bool {
+    #[inline]
+    pub fn is_holder(&self, id: PartitionId, node: NodeId) -> bool {
         !holds_leftovers(self.register(id), node)
     }
 
     /// Whether a node is in the current or the next replica set of a partition.
-    pub(crate) fn is_involved(&self, id: PartitionId, node: NodeId) -> bool {
+    #[inline]
+    pub fn is_involved(&self, id: PartitionId, node: NodeId) -> bool {
         let register = self.register(id);
         register.current.contains(node)
             || register.movement.is_some_and(|movement| movement.next.contains(node))
     }
 
     /// Whether a reconfiguration of the partition is under way, and this node takes part in it.
-    pub(crate) fn is_in_transfer(&self, id: PartitionId) -> bool {
+    #[inline]
+    pub fn is_in_transfer(&self, id: PartitionId) -> bool {
         self.register(id).movement.is_some() && self.is_involved(id, self.here)
     }
 
     /// Partitions whose current or next replica set contains a node.
-    pub(crate) fn involving(&self, node: NodeId) -> impl Iterator<Item = PartitionId> {
+    pub fn involving(&self, node: NodeId) -> impl Iterator<Item = PartitionId> {
         self.count.partitions().filter(move |id| self.is_involved(*id, node))
     }
 
     /// Whether both nodes are [holders](Self::holders) of a position's partition.
-    pub(crate) fn are_holders(&self, position: Position, nodes: [NodeId; 2]) -> bool {
+    #[inline]
+    pub fn are_holders(&self, position: Position, nodes: [NodeId; 2]) -> bool {
         let holders = self.holders(self.partition_of(position));
         nodes.iter().all(|node| holders.contains(node))
     }
 
     /// The partition table, with the last decided replica set of each partition.
-    pub(crate) fn settled(&self) -> MixedLayout {
+    pub fn settled(&self) -> MixedLayout {
         MixedLayout::from_fn(self.count, self.version(), |id| self.register(id).settled_set())
     }
 
     /// A number that grows whenever a partition is fenced, decided or committed, or begins an
     /// epoch.
-    pub(crate) fn version(&self) -> u64 {
+    pub fn version(&self) -> u64 {
         let steps = self.entries.iter().map(|entry| {
             let stage = match entry.register.stage() {
                 None => 0,
@@ -271,20 +293,21 @@ impl Registers {
     }
 
     /// How many replicas the smallest set of any partition has beyond a majority.
-    pub(crate) fn least_spare_replicas(&self) -> u8 {
+    #[inline]
+    pub fn least_spare_replicas(&self) -> u8 {
         let n = self.shown_replication();
         n.get() - n.majority()
     }
 
     /// How many reconfigurations have ended, in all partitions together. A majority has decided each of them.
-    pub(crate) fn reconfigurations(&self) -> u64 {
+    pub fn reconfigurations(&self) -> u64 {
         let ended = self.entries.iter().map(|entry| entry.register.epoch.number - 1);
         ended.fold(0, u64::saturating_add)
     }
 
     /// This node's part in a partition, and the other nodes that take part. Removed nodes are left
     /// out, because no node may wait for them.
-    pub(crate) fn standing(&self, id: PartitionId, removed: &BTreeSet<NodeId>) -> Standing {
+    pub fn standing(&self, id: PartitionId, removed: &BTreeSet<NodeId>) -> Standing {
         let register = self.register(id);
         let others = register.everyone().into_iter();
         let others: Vec<NodeId> =
@@ -320,40 +343,44 @@ impl Registers {
     }
 
     /// Whether this node remembers its promises about a partition.
-    pub(crate) fn remembers_promises(&self, id: PartitionId) -> bool {
+    #[inline]
+    pub fn remembers_promises(&self, id: PartitionId) -> bool {
         *self.memory(id) == Memory::Whole
     }
 
     /// Whether this node has forgotten its promises about every partition, as after the loss of its disk.
-    pub(crate) fn has_forgotten_all(&self) -> bool {
+    pub fn has_forgotten_all(&self) -> bool {
         self.count.partitions().all(|id| !self.remembers_promises(id))
     }
 
     /// How much this node remembers of its votes about a partition.
-    pub(crate) fn memory(&self, id: PartitionId) -> &Memory {
+    #[inline]
+    pub fn memory(&self, id: PartitionId) -> &Memory {
         self.acceptors.get(&id).map_or(&Memory::Whole, |acceptor| &acceptor.state().memory)
     }
 
     /// Whether all that this node knows of a partition's configuration is synced.
-    pub(crate) fn is_synced(&self, id: PartitionId) -> bool {
+    #[inline]
+    pub fn is_synced(&self, id: PartitionId) -> bool {
         self.acceptors.get(&id).is_none_or(Acceptor::is_synced)
     }
 
     /// Whether [`is_synced`](Self::is_synced) holds for every partition.
-    pub(crate) fn are_all_synced(&self) -> bool {
+    #[inline]
+    pub fn are_all_synced(&self) -> bool {
         // The stores of a start end in ascending order, so a search from the back stops at once.
         self.acceptors.values().rev().all(Acceptor::is_synced)
     }
 
     /// Partitions about which this node has forgotten its promises.
-    pub(crate) fn forgotten(&self) -> Vec<PartitionId> {
+    pub fn forgotten(&self) -> Vec<PartitionId> {
         let forgot = self.acceptors.iter().filter(|(_, acceptor)| !acceptor.takes_part());
         forgot.map(|(id, _)| *id).collect()
     }
 
     /// This node's promises and votes about a partition. Call [`refresh`](Self::refresh) after a
     /// change.
-    pub(crate) fn acceptor(&mut self, id: PartitionId) -> &mut Acceptor {
+    pub fn acceptor(&mut self, id: PartitionId) -> &mut Acceptor {
         self.revision += 1;
         let state = AcceptorState::new(*self.register(id));
         self.acceptors.entry(id).or_insert_with(|| Acceptor::new(self.here, state))
@@ -361,13 +388,13 @@ impl Registers {
 
     /// Partitions that have an acceptor: their configuration has changed, a driver has asked about
     /// them, or this node has forgotten its promises.
-    pub(crate) fn known_acceptors(&self) -> Vec<PartitionId> {
+    pub fn known_acceptors(&self) -> Vec<PartitionId> {
         self.acceptors.keys().copied().collect()
     }
 
     /// Takes over the configuration that the acceptor has. Returns the previous one if it was
     /// different.
-    pub(crate) fn refresh(&mut self, id: PartitionId) -> Option<Register> {
+    pub fn refresh(&mut self, id: PartitionId) -> Option<Register> {
         let register = *self.acceptors.get(&id)?.register();
         let entry = &mut self.entries[usize::from(id.0)];
         if entry.register == register {
@@ -382,15 +409,12 @@ impl Registers {
     }
 
     /// The message that tells a partition's configuration to a node that uses another one.
-    pub(crate) fn announcement(&self, id: PartitionId) -> PeerMessage {
+    pub fn announcement(&self, id: PartitionId) -> PeerMessage {
         PeerMessage::Registers { registers: Vec::from([(id, self.register(id).encode())]) }
     }
 
     /// One [`announcement`](Self::announcement) for several partitions; `None` if there are none.
-    pub(crate) fn announcements(
-        &self,
-        ids: impl Iterator<Item = PartitionId>,
-    ) -> Option<PeerMessage> {
+    pub fn announcements(&self, ids: impl Iterator<Item = PartitionId>) -> Option<PeerMessage> {
         /// Keeps the message to some tens of KiB. The next retry or gossip brings the rest.
         const ANNOUNCED_MAX: usize = 128;
         let registers: Vec<_> =
@@ -399,32 +423,33 @@ impl Registers {
     }
 
     /// Decodes a configuration that another node sent. `None` if it is impossible in this cluster.
-    pub(crate) fn decode(&self, id: PartitionId, bytes: &[u8]) -> Option<Register> {
+    pub fn decode(&self, id: PartitionId, bytes: &[u8]) -> Option<Register> {
         let register = Register::decode(bytes).ok()?;
         self.is_plausible(id, &register).then_some(register)
     }
 
     /// Whether a configuration is possible in this cluster.
-    pub(crate) fn is_plausible(&self, id: PartitionId, register: &Register) -> bool {
+    pub fn is_plausible(&self, id: PartitionId, register: &Register) -> bool {
         self.count.contains(id)
             && register.epoch.number.saturating_sub(self.register(id).epoch.number)
                 <= EPOCH_JUMP_MAX
     }
 
     /// Digests of all groups.
-    pub(crate) fn groups(&self) -> &GroupDigests {
+    #[inline]
+    pub fn groups(&self) -> &GroupDigests {
         &self.groups
     }
 
     /// A digest of all configurations.
-    pub(crate) fn fingerprint(&self) -> u128 {
+    pub fn fingerprint(&self) -> u128 {
         let places = (0u128..).zip(&self.groups.0);
         places.fold(0, |sum, (place, group)| sum.wrapping_add(group.wrapping_mul(2 * place + 1)))
     }
 
     /// The configurations of some groups, one bit for each group. Partitions without an acceptor
     /// are left out: they still have their genesis configuration, which every node knows.
-    pub(crate) fn in_groups(&self, groups: u64) -> Vec<(PartitionId, Bytes)> {
+    pub fn in_groups(&self, groups: u64) -> Vec<(PartitionId, Bytes)> {
         let changed = self.acceptors.keys().copied();
         let asked = changed.filter(|id| is_in_groups(id.0.into(), groups));
         asked.map(|id| (id, self.register(id).encode())).collect()
