@@ -2,6 +2,7 @@
 //!
 //! **Internal.** This crate is a part of `dynamo-protocol`: depend on that instead.
 //!
+//! - [`key_request`]: a checked request for one key, and the message that forwards it to a coordinator.
 //! - [`get`]: asks replicas, merges their records, answers, then names the stale replicas.
 //! - [`put`]: counts the copies of a version after the coordinator has minted and sent it.
 //! - [`forward`]: hands a put to a replica that coordinates it, and to the next one if that replica
@@ -29,6 +30,7 @@ pub mod feed;
 pub mod forward;
 pub mod get;
 pub mod hedge_budget;
+pub mod key_request;
 pub mod known_request;
 pub mod listing;
 mod pieces;

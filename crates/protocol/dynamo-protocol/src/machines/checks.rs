@@ -7,7 +7,7 @@
 //!
 //! Every request for one key that comes from a client or a peer reaches `requests` or `linearizable` in that form.
 
-mod key_request;
+mod identity;
 mod options;
 mod transaction;
 
@@ -15,6 +15,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_messages::{Failure, Invalid, Mutation, Request, RequestExtras, Update};
 use dynamo_replica::Registers;
 use dynamo_types::limits::{
@@ -27,9 +28,8 @@ use crate::machines::base::{Base, invalid};
 use crate::machines::membership::MembershipState;
 use crate::machines::placement::PlacementState;
 
-pub(crate) use key_request::{Action, Identity, KeyRequest};
+pub(crate) use identity::Identity;
 pub(crate) use options::names_quorum;
-pub(crate) use transaction::Transaction;
 
 pub(crate) struct Checks<'a> {
     pub(crate) base: &'a Base,

@@ -35,6 +35,7 @@ mod transactions;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 
+use dynamo_coordination::key_request::KeyRequest;
 use dynamo_ledger::{LedgerNames, Proposer};
 use dynamo_messages::{Failure, OperationId, Reply};
 use dynamo_replica::Registers;
@@ -45,7 +46,6 @@ use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::replies::{Origin, enough};
 use crate::machines::base::{Base, Owner, Table, take_by_kind};
 use crate::machines::buckets::BucketsState;
-use crate::machines::checks::KeyRequest;
 use crate::machines::health::HealthState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::membership::MembershipState;

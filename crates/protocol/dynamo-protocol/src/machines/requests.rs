@@ -44,6 +44,7 @@ mod writes;
 use alloc::collections::VecDeque;
 
 use dynamo_coordination::hedge_budget::HedgeBudget;
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_membership::LatencyTracker;
 use dynamo_messages::{Failure, Reply};
 use dynamo_repair::ReadRepair;
@@ -54,7 +55,6 @@ use crate::machines::anti_entropy::AntiEntropyState;
 use crate::machines::base::replies::Origin;
 use crate::machines::base::{Base, Owner, Table};
 use crate::machines::buckets::BucketsState;
-use crate::machines::checks::{Action, KeyRequest};
 use crate::machines::health::HealthState;
 use crate::machines::holder::{Holder, HolderState};
 use crate::machines::linearizable::KeyFound;

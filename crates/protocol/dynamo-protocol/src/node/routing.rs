@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use dynamo_coordination::key_request::KeyRequest;
 use dynamo_membership::GossipEvent;
 use dynamo_messages::{
     ATTEMPTS_FROM, Attempt, BATCHES_FROM, Envelope, Failure, Forwarded, Invalid, Needs,
@@ -20,7 +21,6 @@ use crate::effect::{Effect, Lane, LoadId};
 use crate::event::{ClientId, LoadedRow};
 use crate::machines::base::replies::{OVERLOADED, Origin};
 use crate::machines::base::{Base, Owner, Page, ScanOwner, invalid};
-use crate::machines::checks::KeyRequest;
 use crate::machines::health::HeldWrite;
 use crate::machines::holder::{OwnAnswer, OwnReply, ScanForm};
 use crate::machines::listings::ListPurpose;

@@ -6,11 +6,11 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use dynamo_coordination::key_request::KeyRequest;
 use dynamo_types::{Instant, NodeId};
 
 use crate::machines::base::Base;
 use crate::machines::base::replies::Origin;
-use crate::machines::checks::KeyRequest;
 
 #[derive(Debug)]
 pub(crate) struct HeldWrite {

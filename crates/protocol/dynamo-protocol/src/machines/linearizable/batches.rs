@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use dynamo_coordination::key_request::{Action, KeyRequest, Transaction};
 use dynamo_ledger::{Fate, ForcedPlan, Round, Won};
 use dynamo_messages::{Failure, OperationId, Receipt, Reply};
 use dynamo_types::planted::{PlantedBug, planted};
@@ -16,7 +17,7 @@ use super::home::{Step, Work};
 use super::reads::{Batch, KeyRead};
 use super::{Linearizable, Task};
 use crate::machines::base::replies::{OVERLOADED, Origin};
-use crate::machines::checks::{Action, Identity, KeyRequest, Transaction};
+use crate::machines::checks::Identity;
 
 /// A request at its home.
 #[derive(Debug)]
@@ -48,7 +49,7 @@ impl Linearizable<'_> {
         deadline: Instant,
     ) {
         let (partition, identity) =
-            (self.registers.partition_of(request.position), request.identity());
+            (self.registers.partition_of(request.position), Identity::of(&request));
         let (result, finished, arrived) = (None, None, self.base.now.monotonic);
         let queued =
             Box::new(Queued { origin, request, identity, result, finished, arrived, deadline });

@@ -8,6 +8,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::any::Any;
 
+use dynamo_coordination::key_request::Action;
 use dynamo_datatypes::{Budget, Command, Interpreter, Outcome, State, Writer};
 use dynamo_messages::{Failure, Invalid, OperationId};
 use dynamo_replica::{Computation, Overflow, Trial};
@@ -21,7 +22,6 @@ use super::reads::Batch;
 use super::{Linearizable, Task};
 use crate::machines::base::replies::unreadable;
 use crate::machines::base::{Base, invalid};
-use crate::machines::checks::Action;
 use crate::machines::time::lengthened;
 
 /// Bytes of a typed value's state, which are more than its members count. With the rest of an entry

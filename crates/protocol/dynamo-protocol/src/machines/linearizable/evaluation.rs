@@ -3,6 +3,7 @@
 use alloc::string::String;
 use core::time::Duration;
 
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_datatypes::Recap;
 use dynamo_ledger::latest;
 use dynamo_messages::{
@@ -22,7 +23,7 @@ use super::reads::KeyState;
 use crate::machines::base::replies::{
     OVERLOADED, Success, recalled, request_id_reused, sibling_reply,
 };
-use crate::machines::checks::{Action, Identity, KeyRequest};
+use crate::machines::checks::Identity;
 
 /// The result of a request.
 #[derive(Debug)]

@@ -3,11 +3,11 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_messages::Options;
 use dynamo_types::PartitionId;
 
 use super::Linearizable;
-use crate::machines::checks::{Action, KeyRequest};
 
 /// A home clears a ledger after this time without a write. That costs a round, which a busy
 /// partition saves.

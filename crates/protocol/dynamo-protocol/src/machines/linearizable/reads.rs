@@ -12,6 +12,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
+use dynamo_coordination::key_request::KeyRequest;
 use dynamo_ledger::Version;
 use dynamo_messages::{Failure, KnownRequest, OperationId, PiecePlace, ReadOutcome, ReplicaRead};
 use dynamo_types::limits::TRANSACTION_KEYS_MAX;
@@ -20,7 +21,6 @@ use dynamo_types::{Instant, ObjectName, PartitionId, Position, RequestId};
 use dynamo_versioning::{Record, Sibling};
 
 use super::{Linearizable, LinearizableState, Task};
-use crate::machines::checks::KeyRequest;
 use crate::machines::holder::OwnAnswer;
 
 /// The requests of one batch. So many make the cost of its round negligible.

@@ -7,6 +7,7 @@ use alloc::boxed::Box;
 use alloc::vec::{self, Vec};
 use core::time::Duration;
 
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_messages::{ATTEMPTS_FROM, Failure, GROUPS_FROM, OperationId, Reply};
 use dynamo_types::small_map::SmallMap;
 use dynamo_types::{Instant, NodeId, PartitionId, Position};
@@ -14,7 +15,6 @@ use dynamo_types::{Instant, NodeId, PartitionId, Position};
 use super::{Linearizable, Task};
 use crate::effect::Lane;
 use crate::machines::base::replies::Origin;
-use crate::machines::checks::{Action, KeyRequest};
 use crate::machines::health::HeldWrite;
 
 /// How often a waiting read checks whether its home has been demoted.

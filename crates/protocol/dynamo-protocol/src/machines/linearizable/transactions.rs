@@ -6,6 +6,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 
+use dynamo_coordination::key_request::{KeyRequest, Transaction};
 use dynamo_datatypes::Recap;
 use dynamo_messages::{Committed, Failure, Invalid, KnownRequest, Reply};
 use dynamo_types::PartitionId;
@@ -19,7 +20,7 @@ use super::evaluation::{Change, DELETION, Next, Present, Ran, RequestResult, con
 use super::reads::Batch;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::Success;
-use crate::machines::checks::{Identity, KeyRequest, Transaction};
+use crate::machines::checks::Identity;
 
 /// An operation, and what it finds.
 type Found<'a> = (&'a KeyRequest, Present);

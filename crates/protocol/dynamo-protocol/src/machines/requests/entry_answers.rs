@@ -5,6 +5,7 @@
 
 use alloc::boxed::Box;
 
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_datatypes::Command;
 use dynamo_messages::{BATCHES_FROM, EntryAnswer, Failure};
 use dynamo_types::planted::{PlantedBug, planted};
@@ -16,7 +17,6 @@ use super::gets::GetResult;
 use super::intent::WriteIntent;
 use super::read_batches::GetTerms;
 use crate::machines::base::replies::Origin;
-use crate::machines::checks::{Action, KeyRequest};
 
 impl Requests<'_> {
     /// This node's answer for a cancellable update whose get needs two. It can then no longer cancel the update,

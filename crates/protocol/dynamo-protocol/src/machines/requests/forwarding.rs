@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use dynamo_coordination::forward::{Forward, ForwardEffect, ForwardEvent, ForwardPlan};
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, OperationId, PeerMessage, Reply};
 use dynamo_types::{Instant, NodeId, RegisterTag};
 use dynamo_versioning::Hlc;
@@ -13,7 +14,6 @@ use super::operations::{ForwardOperation, Operation};
 use super::rivals::{is_ahead, just_after};
 use crate::effect::Lane;
 use crate::machines::base::replies::Origin;
-use crate::machines::checks::{Action, KeyRequest};
 
 impl Requests<'_> {
     /// Hands a write to the first of these candidates, and to the next ones if that fails. With a

@@ -7,6 +7,7 @@ use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_messages::{Attempt, Options};
 use dynamo_types::{Expiry, Instant, ObjectName, Position, QuorumScope, RequestId};
 use dynamo_versioning::{BodyDigest, ClientContext, Content, Dot};
@@ -15,7 +16,6 @@ use super::rivals::{Rivals, Sending};
 use super::terms::Terms;
 use super::updates::Commands;
 use crate::machines::base::replies::Origin;
-use crate::machines::checks::{Action, KeyRequest};
 
 #[derive(Debug)]
 pub(super) enum Write {

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use dynamo_coordination::forward::{Forward, ForwardEvent};
 use dynamo_coordination::get::{Get, GetEvent};
+use dynamo_coordination::key_request::KeyRequest;
 use dynamo_coordination::known_request::KnownRequestCheck;
 use dynamo_coordination::put::{PutAcknowledgements, PutEvent};
 use dynamo_messages::{KnownRequest, OperationId, Options, VersionName};
@@ -25,7 +26,6 @@ use super::settings::SetBucket;
 use super::terms::Terms;
 use crate::machines::base::replies::{Origin, Success};
 use crate::machines::base::take_by_kind;
-use crate::machines::checks::KeyRequest;
 
 /// An operation under way. Most take hundreds of bytes and move with each event, so they are boxed.
 #[derive(Debug)]

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_datatypes::Command;
 use dynamo_membership::ClockOffset;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, RESENDING_FROM};
@@ -12,7 +13,6 @@ use dynamo_versioning::Hlc;
 
 use super::Requests;
 use crate::machines::base::replies::Origin;
-use crate::machines::checks::{Action, KeyRequest};
 
 /// How far a hybrid clock may lead the cluster's time and still count as that time. Healthy clocks stay
 /// within this, so forwarded writes keep their short form.

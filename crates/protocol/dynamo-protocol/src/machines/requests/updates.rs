@@ -8,6 +8,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_datatypes::{Command, CommandError, Outcome, Recap};
 use dynamo_messages::{EntryAnswer, Failure, OperationId, Reply, Updated};
 use dynamo_replica::{LocalUpdate, held_by};
@@ -21,7 +22,6 @@ use super::operations::Operation;
 use super::rivals::Rivals;
 use crate::effect::Lane;
 use crate::machines::base::replies::{Origin, recalled};
-use crate::machines::checks::{Action, KeyRequest};
 use crate::machines::time::{clock_doubt, lengthened};
 
 /// What an update adds to a put.

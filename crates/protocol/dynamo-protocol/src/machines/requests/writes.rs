@@ -5,6 +5,7 @@
 
 use alloc::vec::Vec;
 
+use dynamo_coordination::key_request::{Action, KeyRequest};
 use dynamo_datatypes::Command;
 use dynamo_membership::Rank;
 use dynamo_messages::{ATTEMPTS_FROM, Attempt, Failure, Invalid, Options, RESIZING_FROM};
@@ -21,7 +22,7 @@ use super::terms::Terms;
 use super::updates::Commands;
 use crate::machines::base::invalid;
 use crate::machines::base::replies::{Origin, enough};
-use crate::machines::checks::{Action, Identity, KeyRequest};
+use crate::machines::checks::Identity;
 use crate::machines::health::HeldWrite;
 
 impl Requests<'_> {
@@ -186,7 +187,7 @@ impl Requests<'_> {
     }
 
     fn coordinate(&mut self, origin: Origin, request: KeyRequest, needed: u8, deadline: Instant) {
-        let Some(Identity { request: id, digest }) = request.identity() else {
+        let Some(Identity { request: id, digest }) = Identity::of(&request) else {
             let detail = "a forwarded write needs a request id".into();
             return self.fail(origin, invalid(Invalid::Option, detail));
         };

@@ -3,6 +3,8 @@
 //! Each step that differs between the kinds of request matches on [`Action`] without a wildcard, so the
 //! compiler lists the decisions that a new kind needs.
 
+mod transaction;
+
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::slice;
@@ -13,73 +15,78 @@ use dynamo_messages::{
     ATTEMPTS_FROM, Attempt, EntryAnswer, Forwarded, Mutation, OperationId, Options, PeerMessage,
     Precondition, Request, RequestExtras, TIME_LIMITS_FROM, Update,
 };
-use dynamo_replica::with_salt;
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Expiry, Format, ObjectName, Position, QuorumScope, RequestId, WallTime};
-use dynamo_versioning::{BodyDigest, ClientContext, Content, DotSet, Hlc};
+use dynamo_versioning::{ClientContext, Content, Hlc};
 
-use super::Transaction;
+pub use transaction::Transaction;
 
 /// A get, put, delete, renewal or update in any kind of bucket, or a transaction under the name of its first key.
 #[derive(Debug, Clone)]
-pub(crate) struct KeyRequest {
-    pub(crate) name: ObjectName,
-    pub(crate) position: Position,
-    pub(crate) action: Action,
-    pub(crate) options: Options,
+pub struct KeyRequest {
+    /// The object, or the first object of a transaction.
+    pub name: ObjectName,
+    /// The object's position on the ring.
+    pub position: Position,
+    /// What the request does with the object.
+    pub action: Action,
+    /// The client's quorums and timeout.
+    pub options: Options,
     /// Takes the place of the bucket's `quorum`.
-    pub(crate) scope: Option<QuorumScope>,
+    pub scope: Option<QuorumScope>,
     /// What the key must hold. Only a linearizable bucket takes a condition.
-    pub(crate) condition: Option<Precondition>,
+    pub condition: Option<Precondition>,
     /// The contexts of a put or a delete, sealed as the client has sent them.
-    pub(crate) contexts: Vec<String>,
+    pub contexts: Vec<String>,
     /// What those contexts cover.
-    pub(crate) seen: ClientContext,
+    pub seen: ClientContext,
     /// Equal in all attempts. Clients send none with a get, and need none with a renewal.
-    pub(crate) id: Option<RequestId>,
+    pub id: Option<RequestId>,
     /// Whether any node may have got an earlier attempt.
-    pub(crate) is_retry: bool,
+    pub is_retry: bool,
     /// What a node or a native client says about its own attempts.
-    pub(crate) attempt: Option<Attempt>,
+    pub attempt: Option<Attempt>,
     /// When another node has forwarded it, by that node's hybrid clock. Known from format 5.
-    pub(crate) forwarded_at: Option<Hlc>,
+    pub forwarded_at: Option<Hlc>,
     /// The same moment by the cluster's time, if the hybrid clock was ahead of that time. Known from format 7.
-    pub(crate) forwarded_time: Option<WallTime>,
+    pub forwarded_time: Option<WallTime>,
     /// The latest timestamp that the client allows this attempt, if the last write wins.
-    pub(crate) time_limit: Option<WallTime>,
+    pub time_limit: Option<WallTime>,
     /// What the forwarding node would answer to the get of an update.
-    pub(crate) entry_answer: Option<EntryAnswer>,
+    pub entry_answer: Option<EntryAnswer>,
 }
 
+/// The kinds of request, each with its own arguments.
 #[derive(Debug, Clone)]
-pub(crate) enum Action {
+pub enum Action {
+    /// Reads the key.
     Get,
     /// Stores a value. Its own expiry takes the place of the bucket's.
     Put {
+        /// The value, never a tombstone.
         content: Content,
+        /// `None` if the bucket's expiry applies.
         expiry: Option<Expiry>,
     },
+    /// Stores a tombstone.
     Delete,
     /// Lets the key's only value live longer.
     Renew(Expiry),
     /// Runs commands on a typed value. They may all be reads.
     Update {
+        /// They run in this order.
         commands: Vec<Command>,
+        /// Whether a failed command undoes all others.
         atomic: bool,
     },
+    /// Reads or changes several keys of one group in a single step.
     Transaction(Transaction),
-}
-
-/// What all attempts at one write have in common. Another write with the same id has another digest.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Identity {
-    pub(crate) request: RequestId,
-    pub(crate) digest: BodyDigest,
 }
 
 impl KeyRequest {
     /// A first attempt without id, contexts or extras.
-    pub(crate) fn new(name: ObjectName, action: Action, options: Options) -> Self {
+    #[inline]
+    pub fn new(name: ObjectName, action: Action, options: Options) -> Self {
         Self {
             position: Position::of_object(&name),
             name,
@@ -100,13 +107,15 @@ impl KeyRequest {
     }
 
     /// The request for each of the keys: the operations of a transaction, or else the request itself.
-    pub(crate) fn operations(&self) -> &[Self] {
+    #[inline]
+    pub fn operations(&self) -> &[Self] {
         let Action::Transaction(transaction) = &self.action else { return slice::from_ref(self) };
         &transaction.operations
     }
 
     /// The key and the value of a put, or those of a commit.
-    pub(crate) fn values(&self) -> impl Iterator<Item = (&[u8], &Bytes)> {
+    #[inline]
+    pub fn values(&self) -> impl Iterator<Item = (&[u8], &Bytes)> {
         self.operations().iter().filter_map(|operation| match &operation.action {
             Action::Put { content: Content::Value { bytes, .. }, .. } => {
                 Some((&operation.name.key.as_bytes()[..], bytes))
@@ -116,7 +125,8 @@ impl KeyRequest {
     }
 
     /// Whether the request may change a key.
-    pub(crate) fn is_write(&self) -> bool {
+    #[inline]
+    pub fn is_write(&self) -> bool {
         match &self.action {
             Action::Get => false,
             Action::Put { .. } | Action::Delete | Action::Renew(_) => true,
@@ -126,13 +136,15 @@ impl KeyRequest {
     }
 
     /// The length of a put's value, or of an update's commands.
-    pub(crate) fn payload_bytes(&self) -> usize {
+    #[inline]
+    pub fn payload_bytes(&self) -> usize {
         let Action::Update { commands, .. } = &self.action else { return self.value_bytes() };
         commands.iter().map(Command::size).sum()
     }
 
     /// The length of a put's value, or of a commit's values. The size of an update's result is not known yet.
-    pub(crate) fn value_bytes(&self) -> usize {
+    #[inline]
+    pub fn value_bytes(&self) -> usize {
         match &self.action {
             Action::Put { content: Content::Value { bytes, .. }, .. } => bytes.len(),
             Action::Put { .. } | Action::Get | Action::Delete => 0,
@@ -141,34 +153,10 @@ impl KeyRequest {
         }
     }
 
-    /// `None` unless this is a write with an id. The digest covers the whole value, so only the node that
-    /// makes the version asks for it.
-    pub(crate) fn identity(&self) -> Option<Identity> {
-        Some(Identity { request: self.id.filter(|_| self.is_write())?, digest: self.digest() })
-    }
-
-    pub(super) fn digest(&self) -> BodyDigest {
-        let seen = &self.seen.dots;
-        let body = match &self.action {
-            Action::Put { content, expiry } => BodyDigest::of_put(content, *expiry, seen),
-            Action::Get | Action::Delete => BodyDigest::of_put(&Content::Tombstone, None, seen),
-            Action::Renew(expiry) => BodyDigest::of_put(&Content::Tombstone, Some(*expiry), seen),
-            Action::Update { commands, atomic } => {
-                let content_type = Bytes::from_static(if *atomic { b"atomic" } else { b"" });
-                let body = Content::Value { bytes: Command::encode_all(commands), content_type };
-                BodyDigest::of(&body, None, &DotSet::new())
-            }
-            Action::Transaction(transaction) => transaction.digest(),
-        };
-        if let Some(Attempt::Resent { salt, .. }) = self.attempt {
-            return with_salt(body, salt);
-        }
-        self.condition.map_or(body, |it| with_condition(body, it))
-    }
-
     /// The message that hands the request to another node: the reverse of
-    /// [`Checks::check_key_request`](super::Checks::check_key_request).
-    pub(crate) fn to_message(
+    /// `Checks::check_key_request` in `dynamo-protocol`.
+    #[inline]
+    pub fn to_message(
         &self,
         operation: OperationId,
         remaining_ms: u32,
@@ -218,15 +206,6 @@ impl KeyRequest {
         (forwarded.settings, forwarded.answer) = (settings, self.entry_answer.clone());
         forwarded.into_message()
     }
-}
-
-/// Makes the condition a part of a write's body, so that a write with another one is no retry.
-fn with_condition(body: BodyDigest, condition: Precondition) -> BodyDigest {
-    let version = if let Precondition::Version(dot) = condition { Some(dot) } else { None };
-    // One byte tells `Absent` from the others. A client may name counter 0, which no dot set can hold.
-    let bytes = [&body.0.to_be_bytes()[..], &[u8::from(condition.holds(None))]].concat();
-    let content = Content::Value { bytes: bytes.into(), content_type: "condition".into() };
-    BodyDigest::of(&content, None, &version.into_iter().filter(|dot| dot.counter > 0).collect())
 }
 
 #[cfg(test)]
