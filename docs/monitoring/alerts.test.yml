@@ -277,6 +277,17 @@ tests:
         eval_time: 80m
         exp_samples: [{labels: '{alertname="DynamoCorruptRows", instance="bad"}', value: 1}]
 
+  - name: DynamoCorruptFiles
+    interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'dynamo_storage_files_damaged{job="dynamo", instance="bad"}', values: '0x50 1x40'}
+      - {series: 'dynamo_storage_files_damaged{job="dynamo", instance="good"}', values: '0x90'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 80m
+        exp_samples: [{labels: '{alertname="DynamoCorruptFiles", instance="bad"}', value: 1}]
+
   - name: DynamoDamagedMessages
     interval: 1m
     input_series:

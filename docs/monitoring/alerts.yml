@@ -226,6 +226,14 @@ groups:
           reason: Other replicas repair the rows, but the disk or memory may be failing.
           first_step: Read the machine's kernel log and the disk's SMART data.
 
+      - alert: DynamoCorruptFiles
+        expr: dynamo_storage_files_damaged == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a corrupt database file."
+          reason: Repairs and refills cannot pass the damage, so some keys may lack a copy.
+          first_step: Check the disk, then rebuild the database as docs/operate/failures.md describes.
+
       - alert: DynamoDamagedMessages
         expr: |
           increase(dynamo_gossip_refused_total[15m]) > 0

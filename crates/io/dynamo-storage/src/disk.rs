@@ -376,7 +376,7 @@ impl StorageEngine for RocksDbEngine {
             Ok(None) => Ok(CachedRead::Absent),
             Ok(Some(row)) => instance.verified(column, key, row).map(CachedRead::Found),
             Err(error) if error.kind() == ErrorKind::Incomplete => Ok(CachedRead::NotCached),
-            Err(error) => Err(status::read_error(&error, column, key)),
+            Err(error) => Err(instance.read_error(&error, column, key)),
         }
     }
 

@@ -92,6 +92,7 @@ impl Judge<'_> {
             self.absent(Presence::Silent, "node_silent", "does not answer", "do not answer"),
             self.link_cut(),
             copies::node_copied(self.facts),
+            self.files_damaged(),
             self.disk_behind(),
             self.sibling_limit(),
             self.hint_space_low(),
@@ -225,6 +226,21 @@ impl Judge<'_> {
                 "take no writes: their disks failed",
             ),
             detail: "Stop the node, and repair or replace its disk.".into(),
+            since: None,
+            commands: vec![self.facts.tools.start("Then start", names.first()?)],
+        })
+    }
+
+    fn files_damaged(&self) -> Option<Finding> {
+        let names = self.facts.reporting(|figures| figures.has_damaged_files);
+        Some(Finding {
+            level: Level::Look,
+            kind: "files_damaged",
+            title: clause(&names, "has a corrupt database file", "have corrupt database files"),
+            detail: "Repairs, refills and queries cannot pass the damage. Check the disk. Then, on one \
+                     node at a time, stop the node and create the empty file database/REBUILD in its data \
+                     directory. The rebuild needs space for a second copy of the database."
+                .into(),
             since: None,
             commands: vec![self.facts.tools.start("Then start", names.first()?)],
         })

@@ -381,6 +381,7 @@ fn each_rule_applies_from_its_threshold_on() {
     check("node-4 takes no writes: its disk failed", 1, |f, n| f.storage_stopped = n == 1);
     check("node-4 stores no puts: its disk is full", 1, |f, n| f.disk_full = n == 1);
     check("node-4 refuses puts: disks are too slow", 1, |f, n| f.refuses_puts = n == 1);
+    check("node-4 has a corrupt database file", 1, |f, n| f.has_damaged_files = n == 1);
     check("node-4 writes too slowly", 1, |f, n| f.disk_behind = n == 1);
     check("node-4 cannot reach node-5; others can", 10, |f, s| f.unlinked = [(5, s)].into());
     check("Room for kept writes is over half full on node-4", 51, |f, bytes| {

@@ -32,7 +32,7 @@ use dynamo_overview::words::{natural_order, readable};
 use dynamo_protocol::Node;
 use dynamo_service::SharedExpiries;
 use dynamo_service::metrics::Outcome;
-use dynamo_storage::StorageEngine;
+use dynamo_storage::{Backlog, StorageEngine};
 use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -292,7 +292,7 @@ impl Survey {
         let DiskState { free_bytes, stopped } = self.disk.latest();
         let report = shell.disk.report(shell.now.monotonic);
         let free_bytes_min = self.engine.reserved_bytes();
-        let refuses_deletes = self.engine.backlog().refuses_deletes;
+        let Backlog { refuses_deletes, has_damaged_files, .. } = self.engine.backlog();
         let overdue = shell.node.settled_age().saturating_sub(shell.node.settling_period());
         let endpoint = shell.peers.endpoint();
         let expiring = self.expiries.get().into_iter().flat_map(|all| all.near(shell.now.wall));
@@ -309,6 +309,7 @@ impl Survey {
             copy_refusal: endpoint.as_deref().and_then(copies::refusal),
             disk_full: refuses_deletes || report.is_full(free_bytes, free_bytes_min),
             refuses_deletes,
+            has_damaged_files,
             disk_behind: report.is_behind,
             hits_sibling_limit: shell.keys.has_hit_sibling_limit(shell.now.monotonic),
             refuses_puts: report.refuses_puts,

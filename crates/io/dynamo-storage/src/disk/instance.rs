@@ -1,7 +1,7 @@
 //! One opening of the database, and what outlives it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use rocksdb::Cache;
 
@@ -9,7 +9,8 @@ use super::backlog::BacklogMeter;
 use super::columns::{Columns, Database};
 use super::free_space::Reserve;
 use super::maintenance::Maintenance;
-use super::{OpenOptions, orphans, recovery};
+use super::{OpenOptions, orphans, recovery, status};
+use crate::batch::Column;
 
 /// The state that all openings of one engine share.
 pub(super) struct Common {
@@ -60,6 +61,8 @@ pub(super) struct Instance {
     pub(super) is_read_only: bool,
     /// How many of the failed flushes and compactions are in the engine's total already.
     pub(super) failures_counted: AtomicU64,
+    /// Whether a read has found damage in a file.
+    pub(super) found_damage: AtomicBool,
 }
 
 impl Instance {
@@ -72,6 +75,17 @@ impl Instance {
             db,
             is_read_only: false,
             failures_counted: AtomicU64::new(0),
+            found_damage: AtomicBool::new(false),
         }
+    }
+
+    /// Whether a read has failed because a file is damaged. If so, this logs and remembers the damage.
+    pub(super) fn note_if_damage(&self, column: Column, error: &rocksdb::Error) -> bool {
+        let is_damage = status::is_damage(error);
+        if is_damage {
+            tracing::error!(%error, column = column.0, "a read found damage");
+            self.found_damage.store(true, Ordering::Relaxed);
+        }
+        is_damage
     }
 }

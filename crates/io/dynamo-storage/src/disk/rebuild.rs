@@ -17,7 +17,7 @@ use crate::engine::{ScanItem, StorageEngine};
 use crate::range::keys;
 
 /// A file in the database's directory that asks for a rebuild. It is written when compaction meets
-/// damage.
+/// damage. If only reads have met it, the operator decides, because a rebuild needs time and space.
 const MARKER: &str = "REBUILD";
 
 /// Rows are copied in writes of about this size.

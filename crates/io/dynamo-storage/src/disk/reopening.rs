@@ -174,13 +174,17 @@ impl Current {
         }
     }
 
-    /// Tells the owner whether deletes are refused too.
+    /// Tells the owner whether deletes are refused too, and whether reads have found damage.
     fn report(&self) {
         let Common { reserve, backlog, options, was_refused, stopped, .. } = &*self.common;
         let is_refused = was_refused.load(Ordering::Acquire)
             || reserve.check_within(reserve.free(), 0, options.write_buffer_bytes).is_err();
         let refuses_deletes = is_refused && !stopped.load(Ordering::Acquire);
-        backlog.update(|backlog| backlog.refuses_deletes = refuses_deletes);
+        let found_damage = self.get().is_some_and(|it| it.found_damage.load(Ordering::Relaxed));
+        backlog.update(|backlog| {
+            backlog.refuses_deletes = refuses_deletes;
+            backlog.has_damaged_files |= found_damage;
+        });
     }
 
     /// Closes the database and opens it again. Returns whether a new opening takes writes.

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use rocksdb::{ReadOptions, WriteBatch};
 
 use super::instance::Instance;
-use super::status;
 use crate::batch::{Batch, Column, Write};
 use crate::checksum::CHECKSUM_BYTES;
 use crate::error::ReadError;
@@ -74,7 +73,19 @@ impl Instance {
         match self.read(column, key, options) {
             Ok(None) => Ok(None),
             Ok(Some(row)) => self.verified(column, key, row).map(Some),
-            Err(error) => Err(status::read_error(&error, column, key)),
+            Err(error) => Err(self.read_error(&error, column, key)),
         }
+    }
+
+    pub(super) fn read_error(
+        &self,
+        error: &rocksdb::Error,
+        column: Column,
+        key: &[u8],
+    ) -> ReadError {
+        if self.note_if_damage(column, error) {
+            return ReadError::Damaged { column, key: Bytes::copy_from_slice(key) };
+        }
+        ReadError::Io { detail: error.to_string() }
     }
 }

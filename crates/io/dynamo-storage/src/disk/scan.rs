@@ -44,9 +44,7 @@ pub(super) fn scan(
         }
         match rows.status() {
             Ok(()) => return Ok(()),
-            Err(error) if status::is_damage(&error) => {
-                tracing::error!(%error, column = column.0, "a scan found damage");
-            }
+            Err(error) if instance.note_if_damage(column, &error) => {}
             Err(error) => return Err(ScanError::Io { detail: error.into_string() }),
         }
         let next = scan.first_key_after_damage(&from)?;
@@ -82,7 +80,10 @@ pub(super) fn scan_backward(
     {
         rows.prev();
     }
-    rows.status().map_err(|error| ScanError::Io { detail: error.into_string() })
+    rows.status().map_err(|error| {
+        instance.note_if_damage(column, &error);
+        ScanError::Io { detail: error.into_string() }
+    })
 }
 
 fn item<'a>(key: &'a [u8], intact_value: Option<&'a [u8]>) -> ScanItem<'a> {

@@ -1,10 +1,7 @@
 //! Classifies RocksDB's errors. Its C interface reports them only as text, so this module matches
 //! the messages of RocksDB 11 on Linux. The tests show examples of them.
 
-use bytes::Bytes;
-
-use crate::batch::Column;
-use crate::error::{ReadError, WriteError};
+use crate::error::WriteError;
 
 /// Phrases in RocksDB's messages that mean that a sync failed.
 const FAILED_SYNCS: [&str; 4] =
@@ -35,14 +32,6 @@ pub(super) fn is_damage(error: &rocksdb::Error) -> bool {
 /// Whether a write failed because a flush or a compaction met damage.
 pub(super) fn needs_rebuild(error: &rocksdb::Error) -> bool {
     asks_for_rebuild(error.as_ref())
-}
-
-pub(super) fn read_error(error: &rocksdb::Error, column: Column, key: &[u8]) -> ReadError {
-    if is_damage(error) {
-        tracing::error!(%error, column = column.0, "a read found damage");
-        return ReadError::Damaged { column, key: Bytes::copy_from_slice(key) };
-    }
-    ReadError::Io { detail: error.to_string() }
 }
 
 pub(super) fn write_error(error: &rocksdb::Error) -> WriteError {

@@ -14,6 +14,7 @@ use dynamo_storage::{
 };
 use tempfile::TempDir;
 
+use super::garbage::wait_until;
 use super::log::change;
 use super::{copied, options};
 
@@ -251,4 +252,29 @@ fn damage_found_by_compaction_stops_writes_and_the_next_start_rebuilds() {
     drop(engine);
     assert_eq!(RocksDbEngine::open(&options(&place)).unwrap().recovery(), Recovery::Clean);
     assert_eq!(fs::read_dir(place.path()).unwrap().count(), 1, "nothing is left beside it");
+}
+
+#[test]
+fn damage_found_by_any_read_is_reported_until_a_rebuild() {
+    let reads: [fn(&RocksDbEngine, &Model); 3] = [
+        |engine, model| assert!(check_gets(engine, model, "gets") > 0),
+        |engine, model| assert!(check_scans(engine, model, "scans") > 0),
+        |engine, _| {
+            let visit = &mut |_: ScanItem<'_>| ControlFlow::Continue(());
+            engine.snapshot().scan_backward(ROWS, &range::keys(..), visit).unwrap_err();
+        },
+    ];
+    for read in reads {
+        let (place, model) = with_damaged_block();
+        let engine = RocksDbEngine::open(&options(&place)).unwrap();
+        assert!(!engine.backlog().has_damaged_files);
+        read(&engine, &model);
+        wait_until("the damage is reported", || engine.backlog().has_damaged_files);
+        drop(engine);
+
+        fs::File::create(place.path().join("rows/REBUILD")).unwrap();
+        let engine = RocksDbEngine::open(&options(&place)).unwrap();
+        assert!((1..120).contains(&count_lost(&engine, &model)));
+        assert!(!engine.backlog().has_damaged_files);
+    }
 }
