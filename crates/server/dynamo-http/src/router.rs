@@ -15,7 +15,7 @@ use dynamo_service::tenants::Tenant;
 use dynamo_service::{Ticket, tenants};
 use http::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use serde::Serialize;
 
 use crate::abandoned::{Abandoned, RunToEnd};
@@ -97,6 +97,7 @@ async fn respond(
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let is_probe = route == Route::Health && routes::is_public(uri.path());
     let request_id = activity::request_id(request.headers());
+    let has_body = !request.body().is_end_stream();
     let shortcut = admit(&connection, &client, &mut ticket, &request)
         .and_then(|()| routes.shortcut(&client, &method, uri.path()));
     let with_body = |request: Request<Incoming>| {
@@ -109,7 +110,10 @@ async fn respond(
     };
     // Boxing the other futures keeps that of a get small.
     let answered = match shortcut {
-        Err(problem) => Err(problem),
+        Err(problem) => {
+            drop(request);
+            Err(problem)
+        }
         Ok(Some(Shortcut::Get)) => {
             let headers = request.into_parts().0.headers;
             objects::get(State(Arc::clone(state)), uri.clone(), headers).await
@@ -151,6 +155,11 @@ async fn respond(
         details
     });
     state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));
+    if has_body && problem.is_some() {
+        // If the rest of a dropped body has not arrived, the library closes the connection. It must notice that
+        // before it writes the response, or the client would not be told, and would send its next request in vain.
+        tokio::task::yield_now().await;
+    }
     Ok(response.map(|body| WatchedBody { body, phase: Arc::clone(&connection.phase) }))
 }
 

@@ -293,6 +293,23 @@ fn beyond_the_bounds_requests_are_refused_before_their_body_is_read() {
 }
 
 #[test]
+fn a_refusal_says_whether_the_unread_body_ends_the_connection() {
+    let node = willing();
+    // The first is refused before its route, and the second by its handler.
+    for (line, header) in
+        [("PUT /v1/kv/b/k", "origin: http://other\r\n"), ("PUT /v1/kv/b/k?x=1", "")]
+    {
+        let head = head(line, &format!("{header}content-length: 4\r\n"));
+        let mut connection = Connection::open(node.address);
+        connection.send([&head[..], b"body"].concat());
+        let whole = connection.response();
+        assert_eq!((whole.status / 100, whole.header("connection")), (4, None));
+        connection.send(head);
+        assert_eq!(connection.response().header("connection"), Some("close"));
+    }
+}
+
+#[test]
 fn connections_beyond_the_limit_are_refused_with_a_problem() {
     let mut settings = settings();
     settings.http.connections_max = 1;
