@@ -1,5 +1,7 @@
 //! Finding objects by the fields of a secondary index.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 use dynamo_messages::index::{IndexRefusal, QueryRequest, ROW_BYTES_MAX, Search};
 use dynamo_messages::range::Order;
@@ -9,6 +11,7 @@ use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Key};
 
 use super::Object;
+use super::get_many::with_key;
 use super::options::request_options;
 use crate::client::{Attempt, CallOptions, Client};
 use crate::error::FindError;
@@ -138,12 +141,18 @@ impl Find {
                 (self.limit as usize, Vec::new(), page.next.as_ref());
             // The gets of a widened page go in parts, so that it holds few more values than were asked for.
             let mut parts = page.rows.chunks(limit.max(PART_KEYS_MIN));
+            let mut checked = Ok(());
             while found.len() < limit
+                && checked.is_ok()
                 && let Some(rows) = parts.next()
             {
-                found.extend(self.confirmed(&page.fields, rows).await?);
+                checked = self.confirm(&page.fields, rows, &mut found).await;
             }
-            if found.len() > limit || parts.len() > 0 {
+            // The page ends before a key that cannot be read. The next call reports a lasting failure.
+            if found.is_empty() {
+                checked.clone()?;
+            }
+            if found.len() > limit || parts.len() > 0 || checked.is_err() {
                 found.truncate(limit);
                 next = found.last().map(|(row, _)| *row);
             }
@@ -188,12 +197,14 @@ impl Find {
         }
     }
 
-    /// Gets each candidate, and keeps those that still have their term, each with its row.
-    async fn confirmed<'a>(
+    /// Gets the candidates, and adds those that still have their term to `found`, each with its row. It stops at the
+    /// first one that cannot be read.
+    async fn confirm<'a>(
         &self,
         fields: &[String],
         rows: &'a [Bytes],
-    ) -> Result<Vec<(&'a Bytes, Found)>, FindError> {
+        found: &mut Vec<(&'a Bytes, Found)>,
+    ) -> Result<(), FindError> {
         let fields = Definition::new(fields).map_err(|_| FindError::Unexpected)?;
         let verifier = Verifier::new(fields, &self.query).map_err(|_| FindError::Unexpected)?;
         let candidates = rows.iter().map(|row| {
@@ -201,22 +212,22 @@ impl Find {
             Some((Key::new(candidate.key.to_vec()).ok()?, candidate))
         });
         let candidates: Vec<_> = candidates.collect::<Option<_>>().ok_or(FindError::Unexpected)?;
-        let keys = Vec::from_iter(candidates.iter().map(|(key, _)| key.clone()));
-        let mut gets = self.client.get_many(&self.bucket, keys);
+        // An object with an array may be a candidate many times, and its results share one get.
+        let keys = BTreeSet::from_iter(candidates.iter().map(|(key, _)| key.clone()));
+        let mut gets = self.client.get_many(&self.bucket, keys.clone());
         if !self.bucket.is_linearizable() {
             gets = self.options.r.into_iter().fold(gets.strict(), |gets, r| gets.r(r));
         }
         gets = self.call.timeout.into_iter().fold(gets, |gets, timeout| gets.timeout(timeout));
-        let answers = gets.answers().await?;
-        let found = rows.iter().zip(candidates).zip(answers).filter_map(
-            |((row, (key, candidate)), answer)| {
-                let (object, version) = (answer.result, answer.version);
-                let values = object.siblings.iter().map(|sibling| &sibling.value[..]);
-                let is_confirmed = verifier.confirms(candidate.term, values);
-                is_confirmed
-                    .then_some((row, Found { key, term: candidate.scalars, object, version }))
-            },
-        );
-        Ok(found.collect())
+        let answers = BTreeMap::from_iter(keys.into_iter().zip(gets.results().await));
+        for (row, (key, candidate)) in rows.iter().zip(candidates) {
+            let answer = answers[&key].clone().map_err(|error| with_key(&key, error))?;
+            let (object, version) = (answer.result, answer.version);
+            let values = object.siblings.iter().map(|sibling| &sibling.value[..]);
+            if verifier.confirms(candidate.term, values) {
+                found.push((row, Found { key, term: candidate.scalars, object, version }));
+            }
+        }
+        Ok(())
     }
 }

@@ -56,12 +56,7 @@ impl GetMany {
     pub async fn answers(self) -> Result<Vec<Answer<Object>>, GetError> {
         let answer = |get: Get| async move {
             let key = get.name.key.clone();
-            get.answer().await.map_err(|error| match error {
-                GetError::Invalid { reason, detail } => {
-                    GetError::Invalid { reason, detail: format!("key `{key}`: {detail}") }
-                }
-                other => other,
-            })
+            get.answer().await.map_err(|error| with_key(&key, error))
         };
         stream::iter(self.gets()).map(answer).buffered(CONCURRENT_REQUESTS_MAX).try_collect().await
     }
@@ -79,6 +74,16 @@ impl GetMany {
             (get.options, get.extras, get.call.timeout) = (options, extras, call.timeout);
             get
         })
+    }
+}
+
+/// Tells the caller of many gets which key cannot be read.
+pub(super) fn with_key(key: &Key, error: GetError) -> GetError {
+    match error {
+        GetError::Invalid { reason, detail } => {
+            GetError::Invalid { reason, detail: format!("key `{key}`: {detail}") }
+        }
+        other => other,
     }
 }
 

@@ -14,6 +14,7 @@ mod large;
 mod linearizable;
 mod logs;
 mod outcomes;
+mod queries;
 mod ranges;
 mod repeated_calls;
 mod routing;
