@@ -1,8 +1,8 @@
 //! The named indexes of one bucket, and how two nodes merge what they know of them.
 //!
-//! Each index has the time of its creation. A drop leaves a tombstone, which removes the earlier indexes of that
-//! name. The oldest tombstones give way to a *floor*, which removes every earlier index that the node does not have.
-//! So whatever one node has removed stays removed in every merge, and all nodes come to agree.
+//! Each index has the time of its creation. A drop or a creation leaves a tombstone, which removes the earlier
+//! indexes of that name. The oldest tombstones give way to a *floor*, which removes every earlier index that the node
+//! does not have. So whatever one node has removed stays removed in every merge, and all nodes come to agree.
 
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
@@ -21,7 +21,7 @@ pub const INDEXES_MAX: usize = 8;
 pub const NAME_BYTES_MAX: usize = 64;
 
 /// The drops that a bucket remembers by name. They fill the rest of those 4 KiB. An index can be lost only if
-/// more names than this are dropped after its creation, by nodes that have not heard of it.
+/// more names than this are changed after its creation, by nodes that have not heard of it.
 const TOMBSTONES_MAX: usize = 16;
 
 /// The indexes of one bucket. The default has never had any.
@@ -105,6 +105,8 @@ impl Indexes {
             None if self.by_name.len() >= INDEXES_MAX => return Err(IndexError::BucketFull),
             None => {}
         }
+        // A node may have crashed before it could spread an earlier creation, which must not replace this one.
+        self.drop(name, now);
         self.by_name.insert(name.to_string(), (self.next_time(now), fields.clone()));
         Ok(())
     }
@@ -129,8 +131,8 @@ impl Indexes {
         self.by_name.is_empty() && self.tombstones.is_empty()
     }
 
-    /// Takes in what another node knows. If two nodes have concurrently created one name, or have together
-    /// exceeded [`INDEXES_MAX`], the older indexes stay.
+    /// Takes in what another node knows. If two nodes have concurrently created one name, the later index stays. If
+    /// they have together exceeded [`INDEXES_MAX`], the older indexes stay.
     pub fn merge(&mut self, other: &Self) {
         let both = self.by_name.iter().chain(&other.by_name);
         let kept = both.filter(|it| !self.has_removed(*it) && !other.has_removed(*it));

@@ -28,6 +28,14 @@ fn concurrent_creations_survive_and_a_drop_outlasts_a_stale_copy() {
 }
 
 #[test]
+fn a_creation_that_nobody_has_heard_of_does_not_replace_a_later_one() {
+    let (mut crashed, mut current) = <(Indexes, Indexes)>::default();
+    crashed.create("i", &index(&["abandoned"]), 5).unwrap();
+    current.create("i", &index(&["acknowledged"]), 7).unwrap();
+    assert_eq!(merged(&crashed, &current), current);
+}
+
+#[test]
 fn a_drop_removes_only_its_own_name_among_the_indexes_that_its_node_has_missed() {
     let (mut here, mut there) = <(Indexes, Indexes)>::default();
     here.create("a", &index(&["a"]), 5).unwrap();

@@ -228,7 +228,7 @@ impl Requests<'_> {
     fn refuse_index(&mut self, origin: Origin, error: &IndexError) {
         let detail = error.to_string();
         match error {
-            IndexError::Conflict(_) => {
+            IndexError::Conflict(_) | IndexError::Displaced => {
                 self.answer(origin, Reply::IndexRefused { reason: IndexRefusal::Conflict, detail })
             }
             _ => self.fail(origin, invalid(Invalid::Settings, detail)),
