@@ -14,7 +14,7 @@ use dynamo_replica::IndexId;
 use dynamo_terms::{Definition, terms_of_object};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Key, NodeId, PartitionId, Position, RequestId};
-use dynamo_versioning::{BodyDigest, Content, Sibling};
+use dynamo_versioning::{BodyDigest, Content, Dot, Hlc, Sibling};
 
 use super::scan_answers::{PAGE_ROWS, REPLY_BYTES_MAX, ScanAnswer};
 use super::walks::{Wait, Walk};
@@ -29,14 +29,14 @@ const RECENT_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct RecentRows(VecDeque<(ValueInIndex, Vec<Bytes>)>);
 
-type ValueInIndex = (Position, RequestId, BodyDigest, u64);
+type ValueInIndex = (Position, Dot, Hlc, RequestId, BodyDigest, u64);
 
 impl RecentRows {
     fn rows_of(&mut self, version: &Version, (hash, fields): (u64, &Definition)) -> &[Bytes] {
         let Content::Value { bytes, .. } = &version.sibling().content else { return &[] };
-        // Two proposals may have the same dot, so the request and its digest identify a value.
-        let Sibling { request, digest, .. } = *version.sibling();
-        let name = (Position::of_object(version.name()), request, digest, hash);
+        // Two proposals may have the same dot, and two attempts at a renewal may carry different values.
+        let Sibling { dot, hlc, request, digest, .. } = *version.sibling();
+        let name = (Position::of_object(version.name()), dot, hlc, request, digest, hash);
         let at = self.0.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
             let key = version.name().key.as_bytes();
             let terms = terms_of_object([fields], key, bytes).into_iter().flatten().flatten();

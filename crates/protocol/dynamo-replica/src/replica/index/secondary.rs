@@ -31,15 +31,12 @@ use crate::rows::{self, Head, IndexBuild, IndexId, IndexOrder};
 /// build takes a small part of the shell's queue for reads. So does a large record whose head the scrub has not
 /// written yet, so at worst 32 of the largest records are loaded together.
 const LOADING_BYTES_MAX: u32 = 4 << 20;
+/// This is also the most that a value's rows take in one index, so a record counts as this for each index of an array.
 const RECORD_BYTES_MIN: u32 = LOADING_BYTES_MAX / 32;
 
 /// A failed step pauses all index work. So that a stuck build cannot slow the other builds and the purge, they
 /// get this many steps between two of its attempts.
 const STEPS_AFTER_FAILURE: u8 = u8::MAX;
-
-/// After this many unreadable pages, a build changes between reading names and reading records. A damaged
-/// block stays unreadable until a compaction meets it, even if its rows are written again.
-const UNREAD_PAGES_MAX: u8 = 3;
 
 /// All secondary indexes that are defined or have a marker.
 #[derive(Debug, Default)]
@@ -58,10 +55,6 @@ struct Secondary {
     generation: u64,
     /// How many more steps the build leaves to other work, because its last page has not succeeded.
     sits_out: u8,
-    /// How often in a row the build has begun a page without getting it.
-    unread_pages: u8,
-    /// Whether the build finds its keys among the records of all buckets, instead of its bucket's names.
-    reads_records: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,8 +77,6 @@ pub(super) struct SecondaryStep {
     waiting: VecDeque<(Position, ObjectName, u32)>,
     loading_bytes: u32,
     has_failed: bool,
-    /// Whether the page consists of records, instead of names.
-    reads_records: bool,
     /// The keys are submitted in waves. This row begins the current one, unless that is the page's first.
     wave: Option<Bytes>,
 }
@@ -95,15 +86,7 @@ impl Secondaries {
         let found = recovered.meta.iter().filter_map(|(key, value)| {
             let marker = value.as_ref().and_then(decode_marker);
             let (fields, state) = marker.map_or((None, State::Dropping), |it| (Some(it.0), it.1));
-            let index = Secondary {
-                fields,
-                is_defined: false,
-                state,
-                generation: 0,
-                sits_out: 0,
-                unread_pages: 0,
-                reads_records: false,
-            };
+            let index = Secondary { fields, is_defined: false, state, generation: 0, sits_out: 0 };
             Some((IndexId::parse_marker_key(key)?, index))
         });
         Self { all: found.collect(), last_generation: 0 }
@@ -156,8 +139,15 @@ impl Secondaries {
 
     /// The markers that keep the next process from trusting the indexes whose start is not stored yet.
     pub(super) fn unfinished_markers(&self) -> impl Iterator<Item = StoreWrite> {
-        let starting = self.all.iter().filter(|(_, index)| index.state == State::Starting);
-        starting.map(|(id, index)| index.marker(id, &State::Building(Bytes::new())))
+        self.all.iter().filter_map(unfinished_marker)
+    }
+
+    /// Like [`unfinished_markers`](Self::unfinished_markers), for one bucket.
+    pub(super) fn unfinished_markers_of<'a>(
+        &'a self,
+        bucket: &'a Bucket,
+    ) -> impl Iterator<Item = StoreWrite> {
+        self.of(bucket).filter_map(unfinished_marker)
     }
 
     /// The position of the object in a row's key; `None` if no index of this node can have the row.
@@ -191,11 +181,8 @@ impl Secondary {
     }
 }
 
-/// The first row of a bucket's names after the position in the key of a record; `None` at the end of the ring.
-fn names_behind(bucket: &Bucket, record_key: &[u8]) -> Option<Bytes> {
-    let mut position = [0; 16];
-    position.iter_mut().zip(record_key).for_each(|(to, from)| *to = *from);
-    Some(index_range(bucket, Position(u128::from_be_bytes(position).checked_add(1)?), None).0)
+fn unfinished_marker((id, index): (&IndexId, &Secondary)) -> Option<StoreWrite> {
+    (index.state == State::Starting).then(|| index.marker(id, &State::Starting))
 }
 
 fn decode_marker(value: &Bytes) -> Option<(Definition, State)> {
@@ -227,8 +214,6 @@ impl Replica {
                     state: State::Starting,
                     generation,
                     sits_out: 0,
-                    unread_pages: 0,
-                    reads_records: false,
                 }
             });
             (index.fields, index.is_defined) = (Some(fields.clone()), true);
@@ -276,7 +261,6 @@ impl Replica {
         let (next, writes) = if index.is_defined {
             *last_generation += 1;
             (index.state, index.generation) = (State::Starting, *last_generation);
-            index.reads_records = false;
             let next = State::Building(Bytes::new());
             let writes = Vec::from([clear, index.marker(id, &next)]);
             (Some(next), writes)
@@ -306,22 +290,15 @@ impl Replica {
         let turn = (self.index.step_number as usize).checked_rem(building.len())?;
         let (id, before, index) = building.swap_remove(turn);
         index.sits_out = STEPS_AFTER_FAILURE;
-        let mut step = SecondaryStep::new(id, index, None);
-        if index.unread_pages == UNREAD_PAGES_MAX {
-            (index.reads_records, index.unread_pages) = (!index.reads_records, 0);
-        }
-        index.unread_pages += 1;
-        step.reads_records = index.reads_records;
-        let (column, range) = if step.reads_records {
-            let position = rows::index::position_in_index_key(&before).unwrap_or(Position(0));
-            (Column::Objects, (Bytes::copy_from_slice(&position.0.to_be_bytes()), None))
-        } else {
-            let (first, end) = index_range(&id.bucket, Position(0), None);
-            (Column::Meta, (first.max(before), end))
-        };
+        let step = SecondaryStep::new(id, index, None);
+        let (first, end) = index_range(&id.bucket, Position(0), None);
         self.index.step = Some(Step::Secondary(step));
         self.index.step_number += 1;
-        Some(IndexPage { step: self.index.step_number, column, range })
+        Some(IndexPage {
+            step: self.index.step_number,
+            column: Column::Meta,
+            range: (first.max(before), end),
+        })
     }
 
     /// Passes a page of names to their slots. `next` is the row at which the following page begins.
@@ -333,17 +310,11 @@ impl Replica {
         counters: &mut Counters,
     ) {
         let (id, _) = step.indexes[0].clone();
-        self.index.secondaries.all.entry(id.clone()).and_modify(|it| it.unread_pages = 0);
-        if step.reads_records {
-            step.take_records(&id.bucket, page);
-            next = next.and_then(|row| names_behind(&id.bucket, &row));
-        } else {
-            match step.take_names(page) {
-                Ok(first_left) => next = first_left.or(next),
-                Err(damaged) => {
-                    return self.found_damaged_name(IndexOrder::Ring, damaged, counters);
-                }
-            }
+        let arrays = self.index.secondaries.maintained(&id.bucket).filter(|it| it.1.has_array());
+        let bytes_min = RECORD_BYTES_MIN * arrays.count().max(1) as u32;
+        match step.take_names(page, bytes_min) {
+            Ok(first_left) => next = first_left.or(next),
+            Err(damaged) => return self.found_damaged_name(IndexOrder::Ring, damaged, counters),
         }
         counters.secondary_index_keys_built += step.waiting.len() as u64;
         if planted(PlantedBug::BuildSkipsBusySlots) {
@@ -428,9 +399,9 @@ impl Replica {
 }
 
 impl SecondaryStep {
-    /// Queues the keys of a page of names. Returns the first row that has to wait for the next page, or fails with a
-    /// damaged row.
-    fn take_names(&mut self, page: &[ScannedRow]) -> Result<Option<Bytes>, Bytes> {
+    /// Queues the keys of a page of names, each as at least `bytes_min`. Returns the first row that has to wait for the
+    /// next page, or fails with a damaged row.
+    fn take_names(&mut self, page: &[ScannedRow], bytes_min: u32) -> Result<Option<Bytes>, Bytes> {
         let mut page_bytes = 0;
         for row in page {
             // The background budget charges by the page, and a drop waits for its end.
@@ -441,25 +412,10 @@ impl SecondaryStep {
             let ((position, name), value) = parsed.ok_or_else(|| row.key.clone())?;
             let bytes = Head::decode(value).map_or(0, |head| head.record_bytes);
             page_bytes = bytes.saturating_add(page_bytes);
-            self.queue(position, &name, bytes);
+            let bytes = bytes.clamp(bytes_min, LOADING_BYTES_MAX);
+            self.waiting.push_back((position, name.detached(), bytes));
         }
         Ok(None)
-    }
-
-    /// Queues the bucket's keys in a page of records.
-    fn take_records(&mut self, bucket: &Bucket, page: &[ScannedRow]) {
-        for row in page {
-            let parsed = rows::parse_object_key(&row.key);
-            if let Some((position, name)) = parsed.filter(|(_, name)| name.bucket == *bucket) {
-                let bytes = row.value.as_ref().map_or(0, Bytes::len);
-                self.queue(position, &name, u32::try_from(bytes).unwrap_or(u32::MAX));
-            }
-        }
-    }
-
-    fn queue(&mut self, position: Position, name: &ObjectName, bytes: u32) {
-        let bytes = bytes.clamp(RECORD_BYTES_MIN, LOADING_BYTES_MAX);
-        self.waiting.push_back((position, name.detached(), bytes));
     }
 
     pub(super) fn serves(&self, id: &IndexId) -> bool {
@@ -468,14 +424,6 @@ impl SecondaryStep {
 
     fn new(id: &IndexId, index: &Secondary, next: Option<State>) -> Self {
         let (indexes, waiting) = (Vec::from([(id.clone(), index.generation)]), VecDeque::new());
-        Self {
-            indexes,
-            next,
-            waiting,
-            loading_bytes: 0,
-            has_failed: false,
-            reads_records: false,
-            wave: None,
-        }
+        Self { indexes, next, waiting, loading_bytes: 0, has_failed: false, wave: None }
     }
 }

@@ -28,7 +28,7 @@ use crate::rows::IndexId;
 /// What making a row and adding it to a batch costs in the steps of the schedule, of about 15 ns each.
 const ROW_STEPS: usize = 120;
 /// Parsing takes a step for this many bytes, unless the value consists of long strings.
-const BYTES_PER_STEP: usize = 2;
+pub(super) const BYTES_PER_STEP: usize = 2;
 
 /// One task of the worker serves several jobs, or a hot key could never work off its queue. It takes no further job
 /// after this many steps: about 15 ms, or 5 MiB of rows.
@@ -202,7 +202,7 @@ impl Replica {
         if planted(PlantedBug::IndexIgnoresSurvivors) {
             survivors.clear();
         }
-        let (mut bytes, mut too_large) = (0, BTreeSet::new());
+        let (mut bytes, mut has_new_rows, mut too_large) = (0, false, BTreeSet::new());
         for index in 0..parsed.indexes.len() {
             let is_built = is_reindexed && self.index.is_page_for(&parsed.indexes[index].0);
             let added = if is_built { &new } else { &arrived };
@@ -218,8 +218,14 @@ impl Replica {
                 lost.retain(|row| lacks(&surviving, row));
             }
             bytes += lost.iter().chain(&gained).map(Bytes::len).sum::<usize>();
+            has_new_rows |= !gained.is_empty();
             let writes = lost.into_iter().map(delete).chain(gained.into_iter().map(mark));
             writes.for_each(|write| self.stores.add_write(write));
+        }
+        if has_new_rows {
+            // After a crash, only a marker tells the node that it has rows to delete.
+            let markers = self.index.secondaries.unfinished_markers_of(&key.name.bucket);
+            markers.for_each(|marker| self.stores.add_write(marker));
         }
         counters.values_not_indexed += too_large.len() as u64;
         bytes
