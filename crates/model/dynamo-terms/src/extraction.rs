@@ -19,6 +19,9 @@ pub const ELEMENTS_MAX: usize = 256;
 /// could otherwise take 640 KiB, and the siblings of one key 500 MiB in the indexes of a bucket.
 pub const ROWS_BYTES_MAX: usize = 128 << 10;
 
+/// Longer values nearly always have too many commas for [`surely_fits`], so it does not count them.
+const COUNTED_BYTES_MAX: usize = 8 << 10;
+
 /// The encoded scalars of an index's fields.
 pub type Term = Vec<u8>;
 
@@ -63,7 +66,7 @@ pub fn terms_of_object<'a>(
     for_each_index(definitions, value, |fields| check_rows(key, fields).map(|()| combine(fields)))
 }
 
-/// Checks that each of these indexes can hold an object's value. Most values pass without being parsed.
+/// Checks that each of these indexes can hold an object's value. This parses the value, so try [`surely_fits`] first.
 ///
 /// # Errors
 /// Reports the first limit that the value exceeds.
@@ -72,16 +75,23 @@ pub fn check_size<'a>(
     key: &[u8],
     value: &[u8],
 ) -> Result<(), TooLarge> {
+    for_each_index(definitions, value, |fields| check_rows(key, fields)).into_iter().collect()
+}
+
+/// Whether a value passes [`check_size`] whatever its structure. Most values do, and this takes a few microseconds
+/// at most.
+pub fn surely_fits<'a>(
+    definitions: impl IntoIterator<Item = &'a Definition>,
+    key: &[u8],
+    value: &[u8],
+) -> bool {
+    if !definitions.into_iter().any(Definition::has_array) {
+        return value.len() <= VALUE_BYTES_MAX;
+    }
     // A string takes at most two bytes for each of its own, and no scalar has more than 16 others.
     let row_bytes = key.len() + FIELDS_MAX * (2 * value.len().min(STRING_BYTES_MAX) + 16);
-    let mut elements = None;
-    let mut elements = || *elements.get_or_insert_with(|| elements_at_most(value));
-    let may_exceed = |index: &&Definition| {
-        value.len() > VALUE_BYTES_MAX
-            || index.has_array() && elements() > ELEMENTS_MAX.min(ROWS_BYTES_MAX / row_bytes)
-    };
-    let doubtful = definitions.into_iter().filter(may_exceed);
-    for_each_index(doubtful, value, |fields| check_rows(key, fields)).into_iter().collect()
+    value.len() <= COUNTED_BYTES_MAX
+        && elements_at_most(value) <= ELEMENTS_MAX.min(ROWS_BYTES_MAX / row_bytes)
 }
 
 /// A bound on the length of each array in a value, which takes far less time than parsing.

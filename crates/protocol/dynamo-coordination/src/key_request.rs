@@ -16,7 +16,7 @@ use dynamo_messages::{
     Precondition, Request, RequestExtras, TIME_LIMITS_FROM, Update,
 };
 use dynamo_types::planted::{PlantedBug, planted};
-use dynamo_types::{Expiry, Format, ObjectName, Position, QuorumScope, RequestId, WallTime};
+use dynamo_types::{Expiry, Format, Key, ObjectName, Position, QuorumScope, RequestId, WallTime};
 use dynamo_versioning::{ClientContext, Content, Hlc};
 
 pub use transaction::Transaction;
@@ -115,10 +115,10 @@ impl KeyRequest {
 
     /// The key and the value of a put, or those of a commit.
     #[inline]
-    pub fn values(&self) -> impl Iterator<Item = (&[u8], &Bytes)> {
+    pub fn values(&self) -> impl Iterator<Item = (&Key, &Bytes)> {
         self.operations().iter().filter_map(|operation| match &operation.action {
             Action::Put { content: Content::Value { bytes, .. }, .. } => {
-                Some((&operation.name.key.as_bytes()[..], bytes))
+                Some((&operation.name.key, bytes))
             }
             _ => None,
         })
@@ -212,7 +212,7 @@ impl KeyRequest {
 mod tests {
     use core::time::Duration;
 
-    use dynamo_types::{Bucket, Key};
+    use dynamo_types::Bucket;
 
     use super::*;
 

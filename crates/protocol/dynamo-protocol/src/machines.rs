@@ -53,6 +53,9 @@ pub(crate) mod checks;
 /// Ranks the members by their health, and holds writes back while their primary is probed.
 pub(crate) mod health;
 
+/// Checks the values of writes against the limits of secondary indexes.
+pub(crate) mod size_checks;
+
 /// Orders the requests for the keys of linearizable buckets.
 pub(crate) mod linearizable;
 

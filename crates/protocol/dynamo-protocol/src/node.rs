@@ -47,6 +47,7 @@ use crate::machines::requests::{Requests, RequestsState};
 use crate::machines::revocations::{Revocations, RevocationsState};
 use crate::machines::sampling::{Sampling, SamplingState};
 use crate::machines::settling::{Settling, SettlingState};
+use crate::machines::size_checks::{SizeChecks, SizeChecksState};
 use crate::machines::start::{Start, StartState};
 use crate::machines::time::{Time, TimeState, last_write};
 use crate::machines::transfers::{TransferFacts, Transfers, TransfersState};
@@ -99,6 +100,7 @@ pub struct Node {
     settling: SettlingState,
     sampling: SamplingState,
     health: HealthState,
+    size_checks: SizeChecksState,
     linearizable: LinearizableState,
     requests: RequestsState,
     listings: ListingsState,
@@ -188,6 +190,7 @@ impl Node {
             settling: SettlingState::new(now.monotonic),
             sampling: SamplingState::default(),
             health: HealthState::new(now.monotonic),
+            size_checks: SizeChecksState::new(),
             linearizable: LinearizableState::new(config.layout.partition_count(), actor),
             requests: RequestsState::new(),
             listings: ListingsState::new(),
@@ -431,9 +434,7 @@ impl Node {
         self.time().set_time(now);
         self.notice_pause();
         match self.base.replica.finish_task(task) {
-            Some((id, TaskResult::Computed(update))) => {
-                self.linearizable().long_update_finished(id, update)
-            }
+            Some((id, TaskResult::Computed(computed))) => self.computed(id, computed),
             Some((id, TaskResult::Read(outcomes))) => match self.base.operations.owner(id) {
                 Some(Owner::Listings) => self.listings().count_finished(id, &outcomes),
                 _ => self.requests().read_finished(id, outcomes),
@@ -530,6 +531,7 @@ impl Node {
         settling: Settling { settling; base, membership, registers, placement, handoff, anti_entropy }
         sampling: Sampling { sampling; base, membership, registers, buckets, time, holder }
         health: Health { health; base, membership, registers, placement }
+        size_checks: SizeChecks { size_checks; base, buckets }
         linearizable: Linearizable {
             linearizable; base, membership, registers, placement, buckets, time, holder, anti_entropy, health
         }

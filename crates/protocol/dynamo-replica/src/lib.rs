@@ -48,7 +48,7 @@ pub use replica::{
     Cutoff, Divergence, DivergentKey, Garbage, IncomingWrite, IndexPage, Job, LoadOwner, LocalPut,
     LocalUpdate, Logs, Maintenance, MetaTag, NotesWait, Overflow, PAGE_BYTES, PAGE_ROWS,
     PendingVote, Place, PutKind, PutRefusal, Reading, Replica, ReplicaEffect, ReplyTo,
-    ReportVerdict, Role, Sightings, SlotKey, Standing, Task, TaskResult, Trial, Waiter,
+    ReportVerdict, Role, Sightings, SizeCheck, SlotKey, Standing, Task, TaskResult, Trial, Waiter,
     decode_own_row, held_by, is_salted, may_merge, recap_in, salt_at, shows_all, with_recap,
     with_salt,
 };

@@ -88,7 +88,7 @@ pub use copies::{
 pub use delegation::TaskResult;
 pub use divergence::{ComparedPage, Divergence, DivergentKey};
 pub use hint_space::HintCount;
-pub use index::IndexPage;
+pub use index::{IndexPage, SizeCheck};
 pub use jobs::{
     CheckOrigin, CheckVerdict, Cutoff, IncomingWrite, Job, LocalPut, PendingVote, PutKind,
     PutRefusal, ReplyTo, held_by,

@@ -70,7 +70,7 @@ impl Node {
                 Some(Owner::Linearizable) => self.linearizable().operation_lost_peer(id, node),
                 Some(Owner::Requests) => self.requests().operation_lost_peer(id, node),
                 Some(Owner::Listings) => self.listings().operation_lost_peer(id, node),
-                Some(Owner::Handoff(_) | Owner::Transfers) | None => {}
+                Some(Owner::Handoff(_) | Owner::SizeChecks | Owner::Transfers) | None => {}
             }
         }
     }

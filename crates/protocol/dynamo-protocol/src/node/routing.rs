@@ -12,7 +12,9 @@ use dynamo_messages::{
 };
 use dynamo_repair::anti_entropy::AntiEntropyEvent;
 use dynamo_repair::hinted_handoff::HandoffEvent;
-use dynamo_replica::{CheckOrigin, LoadOwner, MetaTag, ReplicaEffect, ReplyTo, Waiter};
+use dynamo_replica::{
+    CheckOrigin, Computation, LoadOwner, MetaTag, ReplicaEffect, ReplyTo, Waiter,
+};
 use dynamo_types::{BucketKind, Bytes, Instant, NodeId, Position};
 use dynamo_versioning::Hlc;
 
@@ -209,9 +211,14 @@ impl Node {
         extras: RequestExtras,
     ) -> Result<(), Failure> {
         let request = self.checks().check_key_request(request, extras)?;
-        self.buckets.check_indexable(&request.name.bucket, request.values())?;
         let deadline = self.base.deadline(&request.options)?;
-        self.dispatch(origin, request, deadline);
+        if !self.size_checks().must_check(&request) {
+            self.dispatch(origin, request, deadline);
+        } else if let Some(write) =
+            self.size_checks().begin(HeldWrite { origin, request, deadline })
+        {
+            self.route_held(write);
+        }
         Ok(())
     }
 
@@ -247,7 +254,7 @@ impl Node {
         Ok(())
     }
 
-    /// Routes a write that has waited for a probe, or fails it if its time is up.
+    /// Routes a write that has waited for a probe or for its size check, or fails it if its time is up.
     pub(super) fn route_held(&mut self, HeldWrite { origin, request, deadline }: HeldWrite) {
         if self.base.now.monotonic < deadline {
             return self.dispatch(origin, request, deadline);
@@ -603,7 +610,7 @@ impl Node {
             Some(Owner::Linearizable) => {
                 self.linearizable().publication_answered(id, from, outcome)
             }
-            Some(Owner::Requests | Owner::Listings) | None => return false,
+            Some(Owner::SizeChecks | Owner::Requests | Owner::Listings) | None => return false,
         }
         true
     }
@@ -630,6 +637,7 @@ impl Node {
         match self.base.operations.owner(id) {
             Some(Owner::Requests) => self.requests().operation_timeout(id),
             Some(Owner::Listings) => self.listings().operation_timeout(id),
+            Some(Owner::SizeChecks) => self.size_checks().operation_timeout(id),
             Some(Owner::Linearizable) => {
                 let late = self.linearizable().operation_timeout(id);
                 late.into_iter().for_each(|read| self.requests().read_for_home(read));
@@ -662,6 +670,9 @@ impl Node {
                 match self.base.operations.owner(id) {
                     Some(Owner::Linearizable) => self.linearizable().resume_batch(id),
                     Some(Owner::Listings) => self.listings().resume_count(id),
+                    Some(Owner::SizeChecks) => {
+                        self.size_checks().resume(id).into_iter().for_each(|it| self.route_held(it))
+                    }
                     _ => self.requests().resume_read(id),
                 }
                 self.base.replica.operation_has_run(id);
@@ -676,6 +687,15 @@ impl Node {
             }
         }
         true
+    }
+
+    /// Passes on what the worker has computed for an operation.
+    pub(super) fn computed(&mut self, id: OperationId, computed: Box<dyn Computation>) {
+        if self.base.operations.owner(id) != Some(Owner::SizeChecks) {
+            self.linearizable().long_update_finished(id, computed);
+        } else if let Some(write) = self.size_checks().finished(id, computed) {
+            self.route_held(write);
+        }
     }
 
     /// Passes on a delete that empties a bucket, or the reply to one. Returns false if there was neither.

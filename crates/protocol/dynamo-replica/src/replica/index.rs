@@ -19,6 +19,7 @@
 
 mod check;
 mod secondary;
+mod size_check;
 mod terms;
 
 use alloc::vec::Vec;
@@ -35,6 +36,7 @@ use crate::disk::{Column, Recovered, ScannedRow, StoreWrite, put_meta};
 use crate::rows::{self, HEAD_VALUE_BYTES_MIN, HEADS_FROM, Head, IndexBuild, IndexOrder};
 use secondary::{Secondaries, SecondaryStep};
 
+pub use size_check::SizeCheck;
 pub(super) use terms::{Parsed, TermChange};
 
 #[derive(Debug, Default)]

@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 pub(crate) enum Owner {
     /// The operation is a piece of this delivery of a hint.
     Handoff(DeliveryId),
+    SizeChecks,
     Linearizable,
     Requests,
     Listings,
@@ -47,6 +48,10 @@ struct Timer {
 impl Operations {
     pub(crate) fn owner(&self, id: OperationId) -> Option<Owner> {
         self.entries.get(&id).map(|(owner, _)| *owner)
+    }
+
+    pub(crate) fn wakes_at(&self, id: OperationId) -> Option<Instant> {
+        wakes_at(&self.entries, id)
     }
 
     /// Records an operation that has no timer, and is in no table.

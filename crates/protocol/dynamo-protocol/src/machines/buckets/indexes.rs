@@ -1,21 +1,19 @@
 //! The definitions of secondary indexes. They spread like settings, as entries of their own in the same messages.
 
-use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_membership::BucketTable;
+use dynamo_messages::Reply;
 use dynamo_messages::index::Index;
-use dynamo_messages::{Failure, Invalid, Reply};
 use dynamo_replica::put_meta;
-use dynamo_terms::{Definition, IndexError, Indexes, check_size};
+use dynamo_terms::{Definition, IndexError, Indexes};
 use dynamo_types::Bucket;
 
 use super::{Buckets, BucketsState};
 use crate::config::Recovered;
 use crate::effect::{Column, StoreWrite};
-use crate::machines::base::invalid;
 use crate::rows;
 
 impl BucketsState {
@@ -31,20 +29,6 @@ impl BucketsState {
             })
         });
         Reply::Indexes(all.collect())
-    }
-
-    /// Refuses values that an index of their bucket would have to leave out.
-    #[inline]
-    pub(crate) fn check_indexable<'a>(
-        &self,
-        bucket: &Bucket,
-        mut values: impl Iterator<Item = (&'a [u8], &'a Bytes)>,
-    ) -> Result<(), Failure> {
-        let Some(indexes) = self.table.indexes(bucket) else { return Ok(()) };
-        let checked = values
-            .try_for_each(|(key, value)| check_size(indexes.iter().map(|it| it.1), key, value));
-        let detail = |error| format!("in {bucket}, {error}; to store this value, drop the index");
-        checked.map_err(|error| invalid(Invalid::ValueTooLarge, detail(error)))
     }
 
     /// The entry that carries a bucket's indexes to another node, if the bucket has ever had any.

@@ -1,0 +1,110 @@
+//! Refuses a write if an index of its bucket would have to leave out one of its values.
+//!
+//! Only parsing shows the size of an array, and a large value takes milliseconds. So the check may have to wait for a
+//! later iteration, or for the worker (protocol rule 16).
+
+use alloc::boxed::Box;
+use alloc::format;
+use core::any::Any;
+
+use dynamo_coordination::key_request::KeyRequest;
+use dynamo_messages::{Invalid, OperationId, Reply};
+use dynamo_replica::{Computation, SizeCheck};
+use dynamo_terms::{TooLarge, surely_fits};
+use dynamo_versioning::Record;
+
+use crate::machines::base::replies::OVERLOADED;
+use crate::machines::base::{Base, Owner, Table, invalid};
+use crate::machines::buckets::BucketsState;
+use crate::machines::health::HeldWrite;
+
+#[derive(Debug)]
+pub(crate) struct SizeChecksState {
+    /// These count against `NodeConfig::requests_max`.
+    waiting: Table<Box<HeldWrite>>,
+}
+
+pub(crate) struct SizeChecks<'a> {
+    pub(crate) state: &'a mut SizeChecksState,
+    pub(crate) base: &'a mut Base,
+    pub(crate) buckets: &'a BucketsState,
+}
+
+impl SizeChecksState {
+    pub(crate) fn new() -> Self {
+        Self { waiting: Table::new(Owner::SizeChecks) }
+    }
+}
+
+impl SizeChecks<'_> {
+    /// Whether the request has a value that may exceed a limit.
+    #[inline]
+    pub(crate) fn must_check(&self, request: &KeyRequest) -> bool {
+        self.buckets.table().indexes(&request.name.bucket).is_some_and(|indexes| {
+            let definitions = || indexes.iter().map(|(_, fields)| fields);
+            !request.values().all(|(key, value)| surely_fits(definitions(), key.as_bytes(), value))
+        })
+    }
+
+    /// Returns the write if it has passed. Otherwise it has been answered, or it waits until
+    /// [`resume`](Self::resume) or [`finished`](Self::finished) returns it.
+    pub(crate) fn begin(&mut self, write: HeldWrite) -> Option<HeldWrite> {
+        self.check(None, write)
+    }
+
+    pub(crate) fn resume(&mut self, id: OperationId) -> Option<HeldWrite> {
+        let write = self.state.waiting.take(&mut self.base.operations, id)?;
+        self.check(Some(id), *write)
+    }
+
+    pub(crate) fn finished(
+        &mut self,
+        id: OperationId,
+        check: Box<dyn Computation>,
+    ) -> Option<HeldWrite> {
+        let write = self.state.waiting.end(&mut self.base.operations, id)?;
+        let check = (check as Box<dyn Any>).downcast::<SizeCheck>();
+        self.conclude(*write, check.expect("the worker returns what it was given").outcome())
+    }
+
+    /// Refuses a write that has waited for half of its time. A later start could end with an unknown outcome.
+    pub(crate) fn operation_timeout(&mut self, id: OperationId) {
+        if let Some(write) = self.state.waiting.end(&mut self.base.operations, id) {
+            self.base.counters.requests_refused_overload += 1;
+            self.base.answer(write.origin, Reply::Failed(OVERLOADED));
+        }
+    }
+
+    fn check(&mut self, woken: Option<OperationId>, write: HeldWrite) -> Option<HeldWrite> {
+        let HeldWrite { request, deadline, .. } = &write;
+        let indexes = self.buckets.table().indexes(&request.name.bucket);
+        let definitions = indexes.into_iter().flat_map(|it| it.iter().map(|(_, fields)| fields));
+        let check = SizeCheck::new(definitions, request.values());
+        let now = self.base.now.monotonic;
+        match self.base.replica.try_size_check(now, woken, &check) {
+            Ok(outcome) => {
+                woken.inspect(|id| self.base.operations.end(*id));
+                self.conclude(write, outcome)
+            }
+            Err(trial) => {
+                let id = woken.unwrap_or_else(|| self.base.new_operation());
+                let Base { replica, operations, .. } = &mut *self.base;
+                let key = (request.position, &request.name);
+                let prepare = || (Record::new(), Box::new(check) as _);
+                replica.postpone_computation(&trial, id, key, &[], prepare);
+                let halfway = now + deadline.saturating_since(now) / 2;
+                let wakes_at = operations.wakes_at(id).unwrap_or(halfway);
+                self.state.waiting.keep(operations, id, Box::new(write), Some(wakes_at));
+                None
+            }
+        }
+    }
+
+    fn conclude(&mut self, write: HeldWrite, outcome: Result<(), TooLarge>) -> Option<HeldWrite> {
+        let Err(error) = outcome else { return Some(write) };
+        let bucket = &write.request.name.bucket;
+        let detail = format!("in {bucket}, {error}; to store this value, drop the index");
+        self.base.answer(write.origin, Reply::Failed(invalid(Invalid::ValueTooLarge, detail)));
+        None
+    }
+}
