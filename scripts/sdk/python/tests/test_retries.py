@@ -124,6 +124,14 @@ class Retries(unittest.TestCase):
             silent.clear()
             self.assertEqual(counter.increment(), 1)
 
+    def test_a_created_index_whose_build_cannot_be_followed_is_not_reported_as_not_applied(self) -> None:
+        def respond(request: httpx.Request) -> httpx.Response:
+            return httpx.Response(200, json={"indexes": []}) if request.method == "PUT" else problem(403, "forbidden")
+
+        with Client("a", transport=httpx.MockTransport(respond)) as db, self.assertRaises(DynamoError) as raised:
+            db.bucket("b", TEXT).create_index("i", ["n"])
+        self.assertIs(type(raised.exception), DynamoError)
+
     def test_short_and_incomplete_pages_are_not_the_end(self) -> None:
         pages: list[Any] = [
             {"keys": [], "more": True, "next": "%FF%2F"},

@@ -48,6 +48,7 @@ test("an index finds old and new values page by page", async () => {
   const adults = await all(users.find("by-city", { equal: ["Oslo"], from: 18 }));
   deepEqual(keys(adults), ["ada", "eve"]);
   deepEqual(adults[0]?.term, ["Oslo", 36]);
+  deepEqual(adults[1]?.term, ["Oslo", 2n ** 60n + 1n]);
   deepEqual(keys(await all(users.find("by-city", { equal: ["Oslo", 2n ** 60n + 1n] }))), ["eve"]);
   const search = { prefix: "O", order: "desc", limit: 2 } as const;
   const first = await users.findPage("by-city", search);

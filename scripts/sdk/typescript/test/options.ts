@@ -110,3 +110,16 @@ test("a page is filled from short responses", async () => {
   const { entries, cursor } = await bucket.page({ limit: 2 });
   deepEqual([entries.map(({ key }) => key), cursor], [["a", "b"], "Yv8"]);
 });
+
+test("the wait for an index ends with its signal, and no failure denies the creation", async () => {
+  const bucket = (check: (request: Seen) => unknown) =>
+    mockClient("a", (it) => (it.method === "PUT" ? success(200, { indexes: [] }) : check(it))).bucket("b", text);
+  const forbidden = bucket(() => problem(403, "forbidden"));
+  await rejects(forbidden.createIndex("i", ["n"]), { name: "DynamoError" });
+  const abandon = new AbortController();
+  const silent = bucket(({ hang }) => {
+    queueMicrotask(() => abandon.abort(new RangeError()));
+    return hang();
+  });
+  await rejects(silent.createIndex("i", ["n"], { signal: abandon.signal }), RangeError);
+});

@@ -26,6 +26,8 @@ pub enum Traffic {
     Reconfigurations,
     /// All other messages that carry a partition configuration, or the target layout.
     Configurations,
+    /// The settings of buckets, and the definitions of their indexes.
+    Settings,
 }
 
 impl Traffic {
@@ -45,6 +47,7 @@ impl Traffic {
             PeerMessage::WantedLayout { .. }
             | PeerMessage::Registers { .. }
             | PeerMessage::RegisterAnswer { .. } => Self::Configurations,
+            PeerMessage::Buckets { .. } => Self::Settings,
             _ => return None,
         })
     }

@@ -17,6 +17,7 @@ mod gets;
 mod group_listings;
 mod heads;
 mod hints;
+mod indexes;
 mod journal_histories;
 mod known_requests;
 mod lanes;
