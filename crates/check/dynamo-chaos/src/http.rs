@@ -168,6 +168,21 @@ impl HttpClient {
         self.ask((Method::GET, address, path), &[], None).await
     }
 
+    /// Sends any request, and returns the body of the answer. Any status outside 2xx is an error.
+    pub async fn must_send(
+        &self,
+        address: SocketAddr,
+        method: &str,
+        path: &str,
+        body: impl Into<Bytes>,
+    ) -> anyhow::Result<Bytes> {
+        let answer = self.ask((method.parse()?, address, path), &[], Some(body.into())).await?;
+        if !answer.status().is_success() {
+            bail!("{method} http://{address}{path}: {}: {:?}", answer.status(), answer.body());
+        }
+        Ok(answer.into_body())
+    }
+
     /// Reads an object.
     ///
     /// # Errors

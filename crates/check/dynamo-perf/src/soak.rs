@@ -9,7 +9,7 @@
 //!
 //! # Map, in reading order
 //! - `options`: the command line. `life`: the loads and the nodes' settings.
-//! - `rounds`: runs one life and samples it. `load`: its requests.
+//! - `rounds`: runs one life and samples it. `load` and `mixed`: its requests.
 //! - `quantity`: what is sampled, and the tolerances. `growth`: judges a series.
 //! - `report`: the verdict and table of a life.
 //! - `filling`: the life that fills a disk. `small_disk`: that disk.
@@ -18,6 +18,7 @@ mod filling;
 mod growth;
 mod life;
 mod load;
+mod mixed;
 mod options;
 mod quantity;
 mod report;

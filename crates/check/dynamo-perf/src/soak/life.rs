@@ -22,6 +22,8 @@ pub(super) enum Life {
     Collections,
     /// Overwrites, while one node is stopped or killed again and again.
     Restarts,
+    /// Every kind of request, while one node is now and then killed, paused or wiped.
+    Mixed,
 }
 
 impl Life {
@@ -29,6 +31,7 @@ impl Life {
     pub(super) fn steps_per_second(self, pace: u32) -> u32 {
         pace * match self {
             Self::Idle => 0,
+            Self::Mixed => 1,
             Self::Trickle => 20,
             Self::Sessions | Self::Overwrites => 8,
             Self::Large | Self::Collections | Self::Restarts => 4,

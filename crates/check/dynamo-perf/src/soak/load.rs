@@ -7,16 +7,19 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use dynamo_chaos::calls::object;
-use dynamo_chaos::cluster::REPLICATION;
+use dynamo_chaos::cluster::{Cluster, REPLICATION};
 use dynamo_chaos::collection::RollingSet;
 use dynamo_chaos::http::{Change, HttpClient, Query};
+use dynamo_checker::history::HostIndex;
+use dynamo_client::Client;
 use dynamo_types::{Bucket, BucketSettings, Profile, Replication};
 
 use super::life::Life;
+use super::mixed;
 use crate::console::name_of;
 
 /// Longer than the nodes' own timeout, so that their answer explains a failure.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 const SESSION_LIFETIME: Duration = Duration::from_secs(2);
 /// How many keys are overwritten. The number is coprime to that of the nodes, so every node
 /// coordinates every key.
@@ -42,6 +45,8 @@ pub(super) struct Load {
     /// The keys and contexts of the large values, oldest first.
     large: VecDeque<(u64, String)>,
     sets: Vec<RollingSet>,
+    /// Only the life `mixed` has one.
+    native: Option<Client>,
     longest_context: Option<usize>,
     pub(super) requests: u64,
 }
@@ -56,40 +61,48 @@ impl Load {
             written: BTreeMap::new(),
             large: VecDeque::new(),
             sets: Vec::new(),
+            native: None,
             longest_context: None,
             requests: 0,
         }
     }
 
     /// Stores the bucket's settings at every node, and the keys that the life begins with.
-    pub(super) async fn prepare(&mut self, nodes: &[SocketAddr]) -> Result<()> {
+    pub(super) async fn prepare(&mut self, cluster: &Cluster, nodes: &[HostIndex]) -> Result<()> {
         let is_blind = matches!(self.life, Life::Trickle | Life::Sessions);
         let profile = if is_blind { Profile::Timestamp } else { Profile::BusinessLogic };
         let mut settings = BucketSettings::of_profile(profile, Replication::new(REPLICATION)?);
         settings.expiry = (self.life == Life::Sessions).then_some(SESSION_LIFETIME);
         for node in nodes {
-            self.http.put_settings(*node, &self.bucket, &settings).await?;
+            self.http.put_settings(cluster.address(*node)?, &self.bucket, &settings).await?;
+        }
+        let first = cluster.address(nodes[0])?;
+        if self.life == Life::Mixed {
+            self.native = Some(mixed::prepare(&self.http, cluster, first).await?);
         }
         if self.life == Life::Collections {
             for key in ["first", "second"] {
-                self.sets.push(RollingSet::create(&self.http, nodes[0], key).await?);
+                self.sets.push(RollingSet::create(&self.http, first, key).await?);
             }
         }
         if self.life == Life::Idle {
             for _ in 0..FEW_KEYS {
-                self.step(nodes).await?;
+                self.step(cluster, nodes).await?;
             }
             self.longest_context = None;
         }
         Ok(())
     }
 
-    /// Sends the next one or two requests, to the nodes in turn.
-    pub(super) async fn step(&mut self, nodes: &[SocketAddr]) -> Result<()> {
-        let step = self.steps;
-        self.steps += 1;
-        let (node, few) = (nodes[step as usize % nodes.len()], step % FEW_KEYS);
+    /// Sends the requests of the next step, to the nodes in turn. After an error, the next call repeats the step.
+    pub(super) async fn step(&mut self, cluster: &Cluster, nodes: &[HostIndex]) -> Result<()> {
+        let (step, host) = (self.steps, nodes[self.steps as usize % nodes.len()]);
+        let (node, few) = (cluster.address(host)?, step % FEW_KEYS);
         match self.life {
+            Life::Mixed => {
+                let clients = (&self.http, self.native.as_ref().expect("the life is prepared"));
+                self.requests += mixed::step(clients, (cluster, host), step).await?;
+            }
             Life::Trickle => {
                 self.write(node, few, Some(value(step, SMALL_BYTES)), &[]).await?;
             }
@@ -113,6 +126,7 @@ impl Load {
                 self.delete_large(node, LARGE_VALUES_MAX).await?;
             }
         }
+        self.steps += 1;
         Ok(())
     }
 

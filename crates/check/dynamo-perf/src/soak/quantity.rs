@@ -14,6 +14,7 @@ pub(super) enum Quantity {
     DiskWrites,
     BusyCpu,
     IdleCpu,
+    IdleTraffic,
     Context,
     Records,
     OverlappingDeletes,
@@ -30,6 +31,7 @@ impl Quantity {
             Self::DiskWrites => "disk writes in a round",
             Self::BusyCpu => "CPU in a round",
             Self::IdleCpu => "idle CPU",
+            Self::IdleTraffic => "idle traffic",
             Self::Context => "longest context",
             Self::Records => "records not collected",
             Self::OverlappingDeletes => "overlapping range deletes",
@@ -45,6 +47,7 @@ impl Quantity {
             Self::DiskWrites => format!("{:.0} KiB", value / 1024.0),
             Self::BusyCpu | Self::StartCpu => format!("{:.0} ms", value * 1e3),
             Self::IdleCpu => format!("{:.1} %", value * 100.0),
+            Self::IdleTraffic => format!("{value:.0} B/s"),
             Self::Context => format!("{value:.0} B"),
             Self::OpenFiles | Self::Records | Self::OverlappingDeletes => format!("{value:.0}"),
         }
@@ -72,6 +75,8 @@ impl Quantity {
             // thread. The amounts cover the scheduler's noise where there is hardly any work.
             Self::BusyCpu => (0.02, 1.0),
             Self::IdleCpu => (0.01, 1.0),
+            // A short quiet moment may miss a round of gossip or of anti-entropy.
+            Self::IdleTraffic => (1024.0, 0.5),
             // Counters take more digits, and each of the three nodes may add an actor.
             Self::Context => (96.0, 0.0),
             // Expiry and collection wait for readings of the clocks, which are 5 s apart.

@@ -7,7 +7,6 @@
 //! lesser cost of a start counts, because a late sample can add up to 9 MiB.
 
 use std::fs::Metadata;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -36,6 +35,9 @@ const PARTITIONS: u32 = 16;
 const ROUNDS: u32 = 48;
 /// The round after which the early start is measured.
 const EARLY_START_ROUND: usize = 8;
+/// The life `mixed` has a fault after this many rounds, and sends this many steps during it.
+const FAULT_ROUNDS: usize = 4;
+const FAULT_STEPS: usize = 4;
 /// The share of the time that the rounds take. The rest is for the first and the last start.
 const ROUNDS_SHARE: f64 = 0.9;
 /// The share of a round without requests.
@@ -89,7 +91,7 @@ impl Run<'_> {
         let end = clock::now() + time;
         self.cluster.start(&NODES).await?;
         self.cluster.wait_ready(&NODES, READY_WITHIN).await?;
-        self.load.prepare(&self.addresses()?).await?;
+        self.load.prepare(&self.cluster, &NODES).await?;
         let empty_bytes = self.disk_use()?;
         let mut early_start = None;
         while clock::now() < end || self.samples.rounds < SAMPLES_MIN {
@@ -105,6 +107,8 @@ impl Run<'_> {
                 }
             } else if self.samples.rounds == EARLY_START_ROUND {
                 early_start = Some(self.restart(RESTARTED).await?);
+            } else if self.life == Life::Mixed && self.samples.rounds % FAULT_ROUNDS == 1 {
+                self.fault(self.samples.rounds / FAULT_ROUNDS).await?;
             }
         }
         if self.life == Life::Large {
@@ -127,17 +131,19 @@ impl Run<'_> {
         let (quiet, busy) = (length.mul_f64(QUIET_SHARE), length.mul_f64(1.0 - QUIET_SHARE));
         let rate = self.life.steps_per_second(self.options.pace);
         let steps = (busy.as_secs_f64() * f64::from(rate)).round() as u32;
-        let addresses = self.addresses()?;
         let (began, before) = (clock::now(), self.steady_usage()?);
         // Each step checks what the earlier ones wrote, so only one runs at a time.
         let client = tokio::sync::Mutex::new(&mut self.load);
-        let step = async |_| client.lock().await.step(&addresses).await;
+        let step = async |_| client.lock().await.step(&self.cluster, &NODES).await;
         let load = dynamo_bench::Load::even(f64::from(steps) / busy.as_secs_f64(), 1);
         load.play(|turn| turn.number < steps.into(), &step).await?;
         clock::pass((began + busy).saturating_duration_since(clock::now())).await;
+        let sent = self.bytes_sent().await?;
         let (quiet_began, loaded) = (clock::now(), self.steady_usage()?);
         clock::pass(quiet).await;
         let (after, quiet_seconds) = (self.steady_usage()?, clock::seconds_since(quiet_began));
+        let idle_bytes = self.bytes_sent().await? - sent;
+        self.samples.push(Quantity::IdleTraffic, idle_bytes / quiet_seconds);
 
         let mut push = |quantity, of_node: &dyn Fn(usize) -> f64| {
             self.samples.push(quantity, of_node(0).max(of_node(1)));
@@ -158,6 +164,38 @@ impl Run<'_> {
             self.samples.push(Quantity::Context, bytes as f64);
         }
         self.sample_metrics().await
+    }
+
+    /// Kills, pauses or wipes a node, in turn. Until the cluster has recovered, requests may need retries.
+    async fn fault(&mut self, number: usize) -> Result<()> {
+        let (is_pause, is_wipe) = (number % 3 == 1, number % 3 == 2);
+        if is_pause {
+            self.cluster.set_paused(RESTARTED, true)?;
+        } else {
+            self.cluster.kill(&[RESTARTED])?;
+        }
+        let (deadline, pause) = (clock::now() + READY_WITHIN, clock::POLL_INTERVAL);
+        for _ in 0..FAULT_STEPS {
+            let step = async || self.load.step(&self.cluster, &STEADY).await;
+            self.cluster.retry(deadline, pause, step).await.context("during a fault")?;
+        }
+        if is_wipe {
+            self.cluster.wipe(RESTARTED)?;
+        }
+        if is_pause {
+            self.cluster.set_paused(RESTARTED, false)?;
+        } else {
+            self.restart(RESTARTED).await?;
+        }
+        let is_settled =
+            async |at| self.http.must_send(at, "GET", "/readyz?settled", "").await.map(drop);
+        self.cluster.wait_for_each(&NODES, READY_WITHIN, is_settled).await
+    }
+
+    /// The bytes that the first node has sent to its peers and native clients.
+    async fn bytes_sent(&self) -> Result<f64> {
+        let metrics = self.http.metrics(self.cluster.address(STEADY[0])?).await?;
+        metrics.total("dynamo_transport_bytes_sent_total")
     }
 
     /// Samples the counters of the first node.
@@ -209,10 +247,6 @@ impl Run<'_> {
         self.load.reconnect();
         self.cluster.wait_ready(&NODES, READY_WITHIN).await?;
         Ok(usage)
-    }
-
-    fn addresses(&self) -> Result<Vec<SocketAddr>> {
-        NODES.iter().map(|node| self.cluster.address(*node)).collect()
     }
 
     /// The size of the largest data directory.
