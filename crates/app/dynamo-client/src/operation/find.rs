@@ -1,6 +1,7 @@
 //! Finding objects by the fields of a secondary index.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 
 use bytes::Bytes;
 use dynamo_messages::index::{IndexRefusal, QueryRequest, ROW_BYTES_MAX, Search};
@@ -9,9 +10,9 @@ use dynamo_messages::{Invalid, Options, Reply, Request};
 use dynamo_terms::{Definition, Query, Scalar, Verifier, check_name};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Bucket, Key};
+use futures_util::StreamExt as _;
 
 use super::Object;
-use super::get_many::with_key;
 use super::options::request_options;
 use crate::client::{Attempt, CallOptions, Client};
 use crate::error::FindError;
@@ -213,16 +214,19 @@ impl Find {
         });
         let candidates: Vec<_> = candidates.collect::<Option<_>>().ok_or(FindError::Unexpected)?;
         // An object with an array may be a candidate many times, and its results share one get.
-        let keys = BTreeSet::from_iter(candidates.iter().map(|(key, _)| key.clone()));
-        let mut gets = self.client.get_many(&self.bucket, keys.clone());
+        let mut distinct = BTreeSet::new();
+        let keys = candidates.iter().map(|(key, _)| key).filter(|key| distinct.insert(*key));
+        let mut gets = self.client.get_many(&self.bucket, keys.cloned());
         if !self.bucket.is_linearizable() {
             gets = self.options.r.into_iter().fold(gets.strict(), |gets, r| gets.r(r));
         }
         gets = self.call.timeout.into_iter().fold(gets, |gets, timeout| gets.timeout(timeout));
-        let answers = BTreeMap::from_iter(keys.into_iter().zip(gets.results().await));
+        let (mut answers, mut read) = (pin!(gets.in_order()), BTreeMap::new());
         for (row, (key, candidate)) in rows.iter().zip(candidates) {
-            let answer = answers[&key].clone().map_err(|error| with_key(&key, error))?;
-            let (object, version) = (answer.result, answer.version);
+            if !read.contains_key(&key) {
+                read.insert(key.clone(), answers.next().await.expect("each key has an answer")?);
+            }
+            let (object, version) = (read[&key].result.clone(), read[&key].version);
             let values = object.siblings.iter().map(|sibling| &sibling.value[..]);
             if verifier.confirms(candidate.term, values) {
                 found.push((row, Found { key, term: candidate.scalars, object, version }));

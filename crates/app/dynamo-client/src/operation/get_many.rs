@@ -5,7 +5,7 @@ use std::pin::Pin;
 
 use dynamo_messages::{Options, RequestExtras};
 use dynamo_types::{Bucket, Key, ObjectName};
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 
 use super::batch::{CONCURRENT_REQUESTS_MAX, run_all};
 use super::options::request_options;
@@ -54,11 +54,21 @@ impl GetMany {
     /// # Errors
     /// See [`send`](Self::send).
     pub async fn answers(self) -> Result<Vec<Answer<Object>>, GetError> {
+        self.in_order().try_collect().await
+    }
+
+    /// The results in the order of the keys. Dropping the stream abandons the remaining gets.
+    pub(super) fn in_order(self) -> impl Stream<Item = Result<Answer<Object>, GetError>> + Send {
         let answer = |get: Get| async move {
             let key = get.name.key.clone();
-            get.answer().await.map_err(|error| with_key(&key, error))
+            get.answer().await.map_err(|error| match error {
+                GetError::Invalid { reason, detail } => {
+                    GetError::Invalid { reason, detail: format!("key `{key}`: {detail}") }
+                }
+                other => other,
+            })
         };
-        stream::iter(self.gets()).map(answer).buffered(CONCURRENT_REQUESTS_MAX).try_collect().await
+        stream::iter(self.gets()).map(answer).buffered(CONCURRENT_REQUESTS_MAX)
     }
 
     /// Like [`answers`](Self::answers), but each key has its own result, so a key that cannot be read
@@ -74,16 +84,6 @@ impl GetMany {
             (get.options, get.extras, get.call.timeout) = (options, extras, call.timeout);
             get
         })
-    }
-}
-
-/// Tells the caller of many gets which key cannot be read.
-pub(super) fn with_key(key: &Key, error: GetError) -> GetError {
-    match error {
-        GetError::Invalid { reason, detail } => {
-            GetError::Invalid { reason, detail: format!("key `{key}`: {detail}") }
-        }
-        other => other,
     }
 }
 
