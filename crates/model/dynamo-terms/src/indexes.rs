@@ -20,7 +20,7 @@ pub const INDEXES_MAX: usize = 8;
 /// The length of an index's name.
 pub const NAME_BYTES_MAX: usize = 64;
 
-/// The drops that a bucket remembers by name. They fill the rest of those 4 KiB. An index can be lost only if
+/// The creations and drops that a bucket remembers by name. They fill the rest of those 4 KiB. An index can be lost only if
 /// more names than this are changed after its creation, by nodes that have not heard of it.
 const TOMBSTONES_MAX: usize = 16;
 
@@ -29,7 +29,7 @@ const TOMBSTONES_MAX: usize = 16;
 pub struct Indexes {
     /// Each definition with its time of creation, in microseconds since 1970.
     by_name: BTreeMap<String, (u64, Definition)>,
-    /// The time of the latest drop of a name, by the hash of that name.
+    /// The time of the latest creation or drop of a name, by the hash of that name.
     tombstones: BTreeMap<u64, u64>,
     floor: u64,
 }
@@ -52,9 +52,6 @@ pub enum IndexError {
     /// The cluster has this many indexes, which is its limit.
     #[error("a cluster has at most {0} indexes; drop one first")]
     ClusterFull(usize),
-    /// A concurrent change has removed the index while it was being created.
-    #[error("a concurrent change has removed this index; create it again")]
-    Displaced,
     /// This many buckets have had indexes, which is the limit.
     #[error("{0} buckets have had indexes; delete the buckets that are no longer needed")]
     TooManyBuckets(usize),

@@ -28,6 +28,8 @@ pub enum Traffic {
     Configurations,
     /// The settings of buckets, and the definitions of their indexes.
     Settings,
+    /// The confirmations of those.
+    SettingsStored,
 }
 
 impl Traffic {
@@ -48,6 +50,7 @@ impl Traffic {
             | PeerMessage::Registers { .. }
             | PeerMessage::RegisterAnswer { .. } => Self::Configurations,
             PeerMessage::Buckets { .. } => Self::Settings,
+            PeerMessage::BucketsStored { .. } => Self::SettingsStored,
             _ => return None,
         })
     }

@@ -74,6 +74,7 @@ fn the_worker_checks_the_size_of_a_large_value_while_small_puts_pass() {
         &script.put(node(1), "short", &tagged(257, 0), &[]),
         Invalid::ValueTooLarge
     ));
+    assert!(is_stored(&script.put(node(1), "no JSON", &"x".repeat(500_000), &[])));
     assert_eq!(script.answer(refused), None);
     let stored = script.ask_put(node(1), "stored", Some(&tagged(256, 500_000)), &[]);
     script.wait(SECOND);
@@ -201,4 +202,24 @@ fn a_node_that_knows_old_fields_under_a_name_gets_no_candidates_from_the_others(
     script.wait(3 * SECOND);
     let stale = script.request(node(3), query("i"));
     assert!(matches!(stale, Reply::IndexRefused { .. }), "{stale:?}");
+}
+
+#[test]
+fn a_stalled_creation_does_not_replace_a_later_one_that_was_acknowledged() {
+    let mut script = cluster(3);
+    let named = |field: &str| Index::new(bucket(), "i".into(), vec![field.into()]);
+    // Node 3 hears nothing of the later creation, and gets the confirmation of its first round only afterwards.
+    for from in [node(1), node(2)] {
+        script.faults().lost_messages.insert((from, node(3), Traffic::Settings));
+        script.faults().held_messages.insert((from, node(3), Traffic::SettingsStored));
+    }
+    let stalled = script.ask(node(3), Request::PutIndex(named("stalled")));
+    script.wait(SECOND / 10);
+    let acknowledged = Reply::Indexes(vec![named("later")]);
+    assert_eq!(script.request(node(1), Request::PutIndex(named("later"))), acknowledged);
+    script.wait(SECOND / 10);
+    script.faults().lost_messages.clear();
+    script.release_messages();
+    assert!(matches!(script.answer(stalled), Some(Reply::IndexRefused { .. })));
+    assert_eq!(script.request(node(3), Request::ListIndexes { bucket: None }), acknowledged);
 }

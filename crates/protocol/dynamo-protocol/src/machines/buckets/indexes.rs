@@ -9,7 +9,7 @@ use dynamo_messages::Reply;
 use dynamo_messages::index::Index;
 use dynamo_replica::put_meta;
 use dynamo_terms::{Definition, IndexError, Indexes};
-use dynamo_types::Bucket;
+use dynamo_types::{Bucket, WallTime};
 
 use super::{Buckets, BucketsState};
 use crate::config::Recovered;
@@ -64,13 +64,19 @@ impl Buckets<'_> {
         &mut self,
         bucket: &Bucket,
         index: (&str, &Definition),
+        at: WallTime,
     ) -> Result<bool, IndexError> {
-        self.state.table.create_index(bucket, index, self.base.now.wall)
+        self.state.table.create_index(bucket, index, at)
     }
 
     /// Drops an index from the table, or all of a bucket's. Returns whether that has changed.
-    pub(crate) fn drop_indexes(&mut self, bucket: &Bucket, name: Option<&str>) -> bool {
-        self.state.table.drop_indexes(bucket, name, self.base.now.wall)
+    pub(crate) fn drop_indexes(
+        &mut self,
+        bucket: &Bucket,
+        name: Option<&str>,
+        at: WallTime,
+    ) -> bool {
+        self.state.table.drop_indexes(bucket, name, at)
     }
 
     /// Returns whether the table has changed, or `None` if it has no room.

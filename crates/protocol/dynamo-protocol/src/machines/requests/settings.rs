@@ -24,7 +24,7 @@ use dynamo_messages::{
     ReplicaWriteReply, Reply, RequestExtras,
 };
 use dynamo_terms::{Definition, IndexError, check_name};
-use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId, Replication};
+use dynamo_types::{Bucket, BucketPolicy, BucketSettings, Instant, NodeId, Replication, WallTime};
 
 use super::Requests;
 use super::gets::Query;
@@ -32,7 +32,7 @@ use super::operations::Operation;
 use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::invalid;
-use crate::machines::base::replies::Origin;
+use crate::machines::base::replies::{OVERLOADED, Origin};
 use crate::machines::buckets::Buckets;
 use crate::machines::membership::UNCONFIRMED;
 
@@ -75,6 +75,8 @@ pub(super) struct SetBucket {
     redone: u8,
     /// Whether a majority has told its indexes, so that the present round stores the change of indexes.
     has_heard: bool,
+    /// A change of indexes gets this time, so that a stalled one does not replace a later, acknowledged one.
+    began: WallTime,
     pub(super) deadline: Instant,
 }
 
@@ -175,7 +177,7 @@ impl Requests<'_> {
         // The change of an index waits until a majority has told its indexes. A node that is cut off would
         // otherwise make a change that later displaces an acknowledged index.
         if !matches!(change, Change::Index(..))
-            && let Err(error) = self.apply_to_indexes(&bucket, &change)
+            && let Err(error) = self.apply_to_indexes(&bucket, &change, self.base.now.wall)
         {
             return self.refuse_index(origin, &error);
         }
@@ -190,6 +192,7 @@ impl Requests<'_> {
             stored,
             redone: 0,
             has_heard: false,
+            began: self.base.now.wall,
             deadline,
         });
         self.settings_changed(&bucket, row.entry.version);
@@ -214,21 +217,28 @@ impl Requests<'_> {
     }
 
     /// Makes the part of a change that concerns indexes. Returns whether the table lacked it.
-    fn apply_to_indexes(&mut self, bucket: &Bucket, change: &Change) -> Result<bool, IndexError> {
+    fn apply_to_indexes(
+        &mut self,
+        bucket: &Bucket,
+        change: &Change,
+        began: WallTime,
+    ) -> Result<bool, IndexError> {
         let mut buckets =
             Buckets { state: self.buckets, base: self.base, registers: self.registers };
         match change {
             Change::Set(..) => Ok(false),
-            Change::Remove => Ok(buckets.drop_indexes(bucket, None)),
-            Change::Index(name, None) => Ok(buckets.drop_indexes(bucket, Some(name))),
-            Change::Index(name, Some(fields)) => buckets.create_index(bucket, (name, fields)),
+            Change::Remove => Ok(buckets.drop_indexes(bucket, None, began)),
+            Change::Index(name, None) => Ok(buckets.drop_indexes(bucket, Some(name), began)),
+            Change::Index(name, Some(fields)) => {
+                buckets.create_index(bucket, (name, fields), began)
+            }
         }
     }
 
     fn refuse_index(&mut self, origin: Origin, error: &IndexError) {
         let detail = error.to_string();
         match error {
-            IndexError::Conflict(_) | IndexError::Displaced => {
+            IndexError::Conflict(_) => {
                 self.answer(origin, Reply::IndexRefused { reason: IndexRefusal::Conflict, detail })
             }
             _ => self.fail(origin, invalid(Invalid::Settings, detail)),
@@ -327,7 +337,7 @@ impl Requests<'_> {
         self.end(id);
         // The majority has sent the indexes that this node had missed, so it can now change them.
         if !set.has_heard {
-            let has_changed = match self.apply_to_indexes(&set.bucket, &set.change) {
+            let has_changed = match self.apply_to_indexes(&set.bucket, &set.change, set.began) {
                 Ok(has_changed) => has_changed,
                 Err(error) => return self.refuse_index(set.origin, &error),
             };
@@ -342,8 +352,11 @@ impl Requests<'_> {
         };
         let found = self.buckets.table().indexes(&set.bucket).and_then(|it| it.get(name));
         if wanted.is_some() && found != wanted.as_ref() {
-            let error = found.cloned().map_or(IndexError::Displaced, IndexError::Conflict);
-            return self.refuse_index(set.origin, &error);
+            return match found.cloned() {
+                Some(other) => self.refuse_index(set.origin, &IndexError::Conflict(other)),
+                // A concurrent change has removed the index. A retry creates it, or is told why it cannot.
+                None => self.fail(set.origin, OVERLOADED),
+            };
         }
         self.answer(set.origin, self.buckets.indexes_reply(Some(&set.bucket)));
     }
