@@ -94,6 +94,16 @@ pub fn surely_fits<'a>(
         && elements_at_most(value) <= ELEMENTS_MAX.min(ROWS_BYTES_MAX / row_bytes)
 }
 
+/// How many bytes of a value are parsed to find its terms: all or none.
+#[must_use]
+pub fn parsed_bytes(value: &[u8]) -> usize {
+    if value.len() <= VALUE_BYTES_MAX && begins_like_object(value) { value.len() } else { 0 }
+}
+
+fn begins_like_object(value: &[u8]) -> bool {
+    value.strip_prefix(BYTE_ORDER_MARK).unwrap_or(value).trim_ascii_start().starts_with(b"{")
+}
+
 /// A bound on the length of each array in a value, which takes far less time than parsing.
 #[must_use]
 pub fn elements_at_most(value: &[u8]) -> usize {
@@ -108,7 +118,7 @@ fn for_each_index<'a, T>(
 ) -> Vec<Result<T, TooLarge>> {
     let definitions = Vec::from_iter(definitions);
     let (text, mut found) = (value.strip_prefix(BYTE_ORDER_MARK).unwrap_or(value), Found::new());
-    if !definitions.is_empty() && text.trim_ascii_start().starts_with(b"{") {
+    if !definitions.is_empty() && begins_like_object(value) {
         if value.len() > VALUE_BYTES_MAX {
             return definitions.iter().map(|_| Err(TooLarge::Value(value.len()))).collect();
         }

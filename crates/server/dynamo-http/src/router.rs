@@ -156,8 +156,8 @@ async fn respond(
     });
     state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));
     if has_body && problem.is_some() {
-        // If the rest of a dropped body has not arrived, the library closes the connection. It must notice that
-        // before it writes the response, or the client would not be told, and would send its next request in vain.
+        // hyper closes the connection if the body was dropped before all of it had arrived. It adds
+        // `Connection: close` only if it sees the dropped body before it gets the response.
         tokio::task::yield_now().await;
     }
     Ok(response.map(|body| WatchedBody { body, phase: Arc::clone(&connection.phase) }))

@@ -9,8 +9,9 @@ use core::any::Any;
 
 use dynamo_coordination::key_request::KeyRequest;
 use dynamo_messages::{Invalid, OperationId, Reply};
-use dynamo_replica::{Computation, SizeCheck};
+use dynamo_replica::{Computation, Overflow, SizeCheck};
 use dynamo_terms::{TooLarge, surely_fits};
+use dynamo_types::Instant;
 use dynamo_versioning::Record;
 
 use crate::machines::base::replies::OVERLOADED;
@@ -20,7 +21,7 @@ use crate::machines::health::HeldWrite;
 
 #[derive(Debug)]
 pub(crate) struct SizeChecksState {
-    /// These count against `NodeConfig::requests_max`.
+    /// The waiting writes count against `NodeConfig::requests_max`.
     waiting: Table<Box<HeldWrite>>,
 }
 
@@ -53,8 +54,8 @@ impl SizeChecks<'_> {
     }
 
     pub(crate) fn resume(&mut self, id: OperationId) -> Option<HeldWrite> {
-        let write = self.state.waiting.take(&mut self.base.operations, id)?;
-        self.check(Some(id), *write)
+        let (write, wakes_at) = self.take_in_time(id)?;
+        self.check(Some((id, wakes_at)), write)
     }
 
     pub(crate) fn finished(
@@ -62,12 +63,12 @@ impl SizeChecks<'_> {
         id: OperationId,
         check: Box<dyn Computation>,
     ) -> Option<HeldWrite> {
-        let write = self.state.waiting.end(&mut self.base.operations, id)?;
+        let (write, _) = self.take_in_time(id)?;
         let check = (check as Box<dyn Any>).downcast::<SizeCheck>();
-        self.conclude(*write, check.expect("the worker returns what it was given").outcome())
+        self.conclude(write, check.expect("the worker returns what it was given").outcome())
     }
 
-    /// Refuses a write that has waited for half of its time. A later start could end with an unknown outcome.
+    /// Refuses a write that has waited too long. A late start could end with an unknown outcome.
     pub(crate) fn operation_timeout(&mut self, id: OperationId) {
         if let Some(write) = self.state.waiting.end(&mut self.base.operations, id) {
             self.base.counters.requests_refused_overload += 1;
@@ -75,29 +76,42 @@ impl SizeChecks<'_> {
         }
     }
 
-    fn check(&mut self, woken: Option<OperationId>, write: HeldWrite) -> Option<HeldWrite> {
+    /// Ends the wait of a write, and returns it with the time of its timer. After a pause of the node, the timer may
+    /// be overdue, or the node may have to ask its peers again. The write is refused then.
+    fn take_in_time(&mut self, id: OperationId) -> Option<(HeldWrite, Instant)> {
+        let wakes_at = self.base.operations.wakes_at(id)?;
+        if self.base.now.monotonic >= wakes_at || self.base.is_starting {
+            self.operation_timeout(id);
+        }
+        Some((*self.state.waiting.end(&mut self.base.operations, id)?, wakes_at))
+    }
+
+    fn check(
+        &mut self,
+        woken: Option<(OperationId, Instant)>,
+        write: HeldWrite,
+    ) -> Option<HeldWrite> {
         let HeldWrite { request, deadline, .. } = &write;
         let indexes = self.buckets.table().indexes(&request.name.bucket);
         let definitions = indexes.into_iter().flat_map(|it| it.iter().map(|(_, fields)| fields));
         let check = SizeCheck::new(definitions, request.values());
         let now = self.base.now.monotonic;
-        match self.base.replica.try_size_check(now, woken, &check) {
-            Ok(outcome) => {
-                woken.inspect(|id| self.base.operations.end(*id));
-                self.conclude(write, outcome)
-            }
-            Err(trial) => {
-                let id = woken.unwrap_or_else(|| self.base.new_operation());
-                let Base { replica, operations, .. } = &mut *self.base;
-                let key = (request.position, &request.name);
-                let prepare = || (Record::new(), Box::new(check) as _);
-                replica.postpone_computation(&trial, id, key, &[], prepare);
-                let halfway = now + deadline.saturating_since(now) / 2;
-                let wakes_at = operations.wakes_at(id).unwrap_or(halfway);
-                self.state.waiting.keep(operations, id, Box::new(write), Some(wakes_at));
-                None
-            }
-        }
+        let trial = match self.base.replica.try_size_check(now, woken.map(|(id, _)| id), &check) {
+            Ok(outcome) => return self.conclude(write, outcome),
+            Err(trial) => trial,
+        };
+        let halfway = now + deadline.saturating_since(now) / 2;
+        let (id, waits_until) = woken.unwrap_or_else(|| (self.base.new_operation(), halfway));
+        let Base { replica, operations, .. } = &mut *self.base;
+        let prepare = || (Record::new(), Box::new(check) as _);
+        let key = (request.position, &request.name);
+        let wakes_at = match replica.postpone_computation(&trial, id, key, &[], prepare) {
+            Overflow::Waits => waits_until,
+            // Under overload, each write reaches the worker just before its timer. Its check must not be wasted.
+            Overflow::Delegates => halfway,
+        };
+        self.state.waiting.keep(operations, id, Box::new(write), Some(wakes_at));
+        None
     }
 
     fn conclude(&mut self, write: HeldWrite, outcome: Result<(), TooLarge>) -> Option<HeldWrite> {

@@ -255,7 +255,7 @@ fn damage_found_by_compaction_stops_writes_and_the_next_start_rebuilds() {
 }
 
 #[test]
-fn damage_found_by_any_read_is_reported_until_a_rebuild() {
+fn damage_found_by_any_read_is_reported_and_a_rebuild_removes_it() {
     let reads: [fn(&RocksDbEngine, &Model); 3] = [
         |engine, model| assert!(check_gets(engine, model, "gets") > 0),
         |engine, model| assert!(check_scans(engine, model, "scans") > 0),

@@ -31,7 +31,7 @@ use crate::rows::{self, Head, IndexBuild, IndexId, IndexOrder};
 /// build takes a small part of the shell's queue for reads. So does a large record whose head the scrub has not
 /// written yet, so at worst 32 of the largest records are loaded together.
 const LOADING_BYTES_MAX: u32 = 4 << 20;
-/// This is also the most that a value's rows take in one index, so a record counts as this for each index of an array.
+/// One value's rows take up to this much in each array index, so the minimum is multiplied by their number.
 const RECORD_BYTES_MIN: u32 = LOADING_BYTES_MAX / 32;
 
 /// A failed step pauses all index work. So that a stuck build cannot slow the other builds and the purge, they
@@ -412,7 +412,7 @@ impl SecondaryStep {
             let ((position, name), value) = parsed.ok_or_else(|| row.key.clone())?;
             let bytes = Head::decode(value).map_or(0, |head| head.record_bytes);
             page_bytes = bytes.saturating_add(page_bytes);
-            let bytes = bytes.clamp(bytes_min, LOADING_BYTES_MAX);
+            let bytes = bytes.max(bytes_min).min(LOADING_BYTES_MAX);
             self.waiting.push_back((position, name.detached(), bytes));
         }
         Ok(None)

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Interpreter};
 use dynamo_messages::OperationId;
-use dynamo_terms::{Definition, TooLarge, check_size};
+use dynamo_terms::{Definition, TooLarge, check_size, parsed_bytes};
 use dynamo_types::{Instant, Key};
 
 use super::terms::BYTES_PER_STEP;
@@ -20,7 +20,7 @@ pub struct SizeCheck {
 }
 
 impl SizeCheck {
-    /// Keeps what the worker would need.
+    /// Copies the definitions and values, because the worker may need them.
     pub fn new<'a>(
         indexes: impl Iterator<Item = &'a Definition>,
         values: impl Iterator<Item = (&'a Key, &'a Bytes)>,
@@ -51,7 +51,7 @@ impl Replica {
         woken: Option<OperationId>,
         check: &SizeCheck,
     ) -> Result<Result<(), TooLarge>, Trial> {
-        let bytes: usize = check.values.iter().map(|(_, value)| value.len()).sum();
+        let bytes: usize = check.values.iter().map(|(_, value)| parsed_bytes(value)).sum();
         let trial = self.schedule.trial(now, woken.map(Waiter::Operation));
         if !trial.has_room_for(bytes / BYTES_PER_STEP) {
             return Err(trial);

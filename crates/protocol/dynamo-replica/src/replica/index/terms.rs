@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Interpreter};
-use dynamo_terms::{Definition, ELEMENTS_MAX, VALUE_BYTES_MAX, elements_at_most, terms_of_object};
+use dynamo_terms::{Definition, ELEMENTS_MAX, elements_at_most, parsed_bytes, terms_of_object};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Key, Now};
 use dynamo_versioning::{Content, Record, Sibling};
@@ -124,7 +124,7 @@ impl Replica {
         let (indexes, arrays) =
             (definitions().count(), definitions().filter(|it| it.has_array()).count());
         let steps = |value: &Bytes| {
-            if value.len() > VALUE_BYTES_MAX {
+            if parsed_bytes(value) == 0 {
                 return 0;
             }
             let elements = match value.len() / BYTES_PER_STEP {
