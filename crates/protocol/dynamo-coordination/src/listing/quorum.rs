@@ -88,9 +88,11 @@ impl<P: Ord> PartitionScan<P> {
         self.sources.len() + self.spares.len() + self.refusers.len() < self.needed.into()
     }
 
-    /// The number of sources whose progress `counts`, for an error message. It is always below r.
+    /// The number of replicas whose progress `counts`, for an error message. It is always below r. A listing may fail
+    /// before it has asked anyone, so the spares count as replicas without progress.
     pub(super) fn reached(&self, counts: fn(&Option<P>) -> bool) -> u8 {
-        let reached = self.sources.iter().filter(|(_, reached)| counts(reached)).count();
+        let reached = self.sources.iter().filter(|(_, reached)| counts(reached)).count()
+            + if counts(&None) { self.spares.len() } else { 0 };
         u8::try_from(reached).unwrap_or(u8::MAX).min(self.needed.saturating_sub(1))
     }
 

@@ -202,7 +202,7 @@ fn a_page_fails_instead_of_skipping_a_partition_without_a_quorum() {
     let others = script.replicas_of("k").0.into_iter().filter(|host| *host != node(1));
     others.take(2).for_each(|host| script.isolate(host, true));
     let reply = first_page(&mut script, Ascending);
-    assert!(matches!(reply, Reply::Failed(Failure::NotEnoughReplicas { .. })), "{reply:?}");
+    assert_eq!(reply, Reply::Failed(Failure::NotEnoughReplicas { reached: 1, needed: 2 }));
 }
 
 #[test]
