@@ -149,6 +149,7 @@ tests:
       - {series: 'dynamo_health_finding{job="dynamo", instance="b", kind="values_diverge", level="act"}', values: '1x90'}
       # Warnings, brief findings and findings with their own rule do not fire this alert.
       - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="disk_low", level="look"}', values: '1x90'}
+      - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="files_damaged", level="look"}', values: '1x90'}
       - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="keys_unreadable", level="act"}', values: '_x78 1x3'}
       - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="requests_fail", level="act"}', values: '1x90'}
       - {series: 'dynamo_health_finding{job="dynamo", instance="a", kind="disk_failed", level="act"}', values: '1x90'}

@@ -68,7 +68,7 @@ groups:
         expr: |
           max by (job, namespace, cluster, dynamo_cluster, kind) (
             dynamo_health_finding{level="look", kind!~"node_down|network_cut|link_cut|disk_behind|disk_low|hint_space_low",
-              kind!~"transfer_stalled|refill_stalled|expiry_stalled|certificate_expires|sla_missed_in_hour"}) == 1
+              kind!~"transfer_stalled|refill_stalled|expiry_stalled|certificate_expires|sla_missed_in_hour|files_damaged"}) == 1
         for: 30m
         labels: {severity: warning}
         annotations:
