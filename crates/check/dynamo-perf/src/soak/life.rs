@@ -64,6 +64,7 @@ impl Life {
             ("DYNAMO_QUIC_IDLE_TIMEOUT", "20s".to_owned()),
             ("DYNAMO_STORAGE_WRITE_BUFFER_BYTES", self.write_buffer_bytes().to_string()),
             ("DYNAMO_STORAGE_CACHE_BYTES", (2 * MEBIBYTE).to_string()),
+            ("DYNAMO_REDIS_ADDRESS", "127.0.0.1:0".to_owned()),
             ("DYNAMO_LIMITS_RETRIES_REMEMBERED_MAX", "200".to_owned()),
         ]
     }

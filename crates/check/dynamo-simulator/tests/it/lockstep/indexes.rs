@@ -168,15 +168,16 @@ fn rows_that_are_written_before_a_build_begins_are_dropped_after_a_crash() {
 }
 
 #[test]
-fn the_scrub_finds_the_missing_row_of_any_element_of_an_array() {
+fn the_scrub_finds_the_damaged_row_of_any_element_of_an_array() {
     let mut script = cluster(1);
     create(&mut script, node(1), "tags[]");
     script.write(node(1), "k", &tagged(5, 0), &[]);
     await_builds(&mut script);
     let all = term_rows(&script, node(1));
-    for row in &all {
-        assert!(script.vanish_row(node(1), row));
-        assert!(script.wait_for(10 * MINUTE, SECOND, |script| term_rows(script, node(1)) == all));
+    for row in all {
+        assert!(script.damage_row(node(1), Column::Meta, row.clone()));
+        let is_repaired = |script: &Script| script.disk(node(1)).has(Column::Meta, &row);
+        assert!(script.wait_for(10 * MINUTE, SECOND, is_repaired));
         await_builds(&mut script);
     }
     assert_eq!(script.counters(node(1)).secondary_index_rebuilds, 5);
