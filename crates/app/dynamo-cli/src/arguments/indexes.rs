@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use dynamo_client::{Bucket, Order, Scalar};
 
 use super::{ReadArguments, bucket, keys};
+use crate::output;
 
 /// `dynamo index`.
 #[derive(Debug, Subcommand)]
@@ -83,5 +84,16 @@ pub struct FindArguments {
 
 /// Reads a JSON number, boolean or string. Any other text is a string as it stands.
 fn scalar(text: &str) -> Result<Scalar, std::convert::Infallible> {
-    Ok(Scalar::from_json(text).filter(|_| text.trim() == text).unwrap_or_else(|| text.into()))
+    let json = Scalar::from_json(text).filter(|_| text.trim() == text);
+    if json.is_none() && resembles_number(text) {
+        output::note(&format!(
+            "warning: {text} is not a number that JSON and an index allow, so it matches only \
+             strings; write '\"{text}\"' to avoid this warning"
+        ));
+    }
+    Ok(json.unwrap_or_else(|| text.into()))
+}
+
+fn resembles_number(text: &str) -> bool {
+    text.parse::<f64>().is_ok() && text.contains(|it: char| it.is_ascii_digit())
 }

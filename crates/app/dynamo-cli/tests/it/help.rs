@@ -52,3 +52,17 @@ fn an_error_quotes_a_long_argument_only_in_part() {
         assert!(text(&refused.stderr).starts_with("error: "));
     }
 }
+
+#[test]
+fn find_warns_of_a_bound_that_only_resembles_a_number() {
+    for (bound, warns) in
+        [(".5", true), ("1e999", true), ("0.5", false), ("\".5\"", false), ("nan", false)]
+    {
+        let output = dynamo(&["--config", "absent.toml", "find", "b", "i", "--from", bound]);
+        assert_eq!(
+            String::from_utf8_lossy(&output.stderr).contains("matches only strings"),
+            warns,
+            "{bound}"
+        );
+    }
+}
