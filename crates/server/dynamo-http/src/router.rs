@@ -100,6 +100,7 @@ async fn respond(
     let has_body = !request.body().is_end_stream();
     let shortcut = admit(&connection, &client, &mut ticket, &request)
         .and_then(|()| routes.shortcut(&client, &method, uri.path()));
+    let is_put = matches!(shortcut, Ok(Some(Shortcut::Put)));
     let with_body = |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(abandoned.clone());
@@ -155,7 +156,7 @@ async fn respond(
         details
     });
     state.metrics.record(route, response.status(), took, problem.map(ProblemKind::slug));
-    if has_body && problem.is_some() {
+    if has_body && (problem.is_some() || !is_put) {
         // hyper closes the connection if the body was dropped before all of it had arrived. It adds
         // `Connection: close` only if it sees the dropped body before it gets the response.
         tokio::task::yield_now().await;

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
@@ -153,7 +153,8 @@ async fn serve_connection(shared: Arc<Connection>, socket: TcpStream) {
         .serve_connection(TokioIo::new(socket), service);
     let mut poll = |cx: &mut Context<'_>| {
         // The socket's slices count for the connection's tenant.
-        let ended = tenants::within(slot.tenant(), || connection.poll_without_shutdown(cx));
+        // `poll_without_shutdown` would drop the unsent rest of a response if the request's body was left unread.
+        let ended = tenants::within(slot.tenant(), || Pin::new(&mut connection).poll(cx));
         if phase.awaits_request() {
             slot.note_idle(|| state.clock.monotonic());
         }

@@ -293,20 +293,30 @@ fn beyond_the_bounds_requests_are_refused_before_their_body_is_read() {
 }
 
 #[test]
-fn a_refusal_says_whether_the_unread_body_ends_the_connection() {
+fn a_response_says_whether_the_unread_body_ends_the_connection() {
     let node = willing();
-    // The first is refused before its route, and the second by its handler.
-    for (line, header) in
-        [("PUT /v1/kv/b/k", "origin: http://other\r\n"), ("PUT /v1/kv/b/k?x=1", "")]
-    {
+    for (line, header, status) in [
+        ("PUT /v1/kv/b/k", "origin: http://other\r\n", 403),
+        ("PUT /v1/kv/b/k?x=1", "", 400),
+        ("GET /healthz", "", 200),
+    ] {
         let head = head(line, &format!("{header}content-length: 4\r\n"));
         let mut connection = Connection::open(node.address);
         connection.send([&head[..], b"body"].concat());
         let whole = connection.response();
-        assert_eq!((whole.status / 100, whole.header("connection")), (4, None));
+        assert_eq!((whole.status, whole.header("connection")), (status, None));
         connection.send(head);
         assert_eq!(connection.response().header("connection"), Some("close"));
     }
+}
+
+#[test]
+fn a_large_response_is_complete_although_the_body_of_its_request_is_never_read() {
+    let large = 16 << 20;
+    let node = FakeNode::start_with(&settings(), Vec::new(), move |_| Some(object(1, large)));
+    let mut connection = Connection::open(node.address);
+    connection.send(head("GET /v1/kv/b/k", "content-length: 4\r\n"));
+    assert_eq!(connection.response().body.len(), large);
 }
 
 #[test]
