@@ -321,10 +321,11 @@ impl RocksDbEngine {
         }
         self.common.stopped.store(true, Ordering::Release);
         tracing::error!(%error, "the database has stopped all writes; check the disk, then restart");
-        if status::needs_rebuild(cause)
-            && let Err(error) = rebuild::request(&self.common.options.directory)
-        {
-            tracing::error!(%error, "cannot ask for a rebuild at the next start");
+        if status::needs_rebuild(cause) {
+            self.common.backlog.update(|backlog| backlog.has_damaged_files = true);
+            if let Err(error) = rebuild::request(&self.common.options.directory) {
+                tracing::error!(%error, "cannot ask for a rebuild at the next start");
+            }
         }
         error
     }

@@ -259,7 +259,7 @@ pub struct Backlog {
     pub background_failures: u64,
     /// How often the engine has reopened its database to recover from such a failure.
     pub reopenings: u64,
-    /// Whether a read has found a corrupt or missing part of a file. Writing its rows again does not repair such a
-    /// part: scans fail there until the database is rebuilt.
+    /// Whether a read or a compaction has found a corrupt or missing part of a file. Writing its rows again does not
+    /// repair such a part: scans fail there until the database is rebuilt.
     pub has_damaged_files: bool,
 }

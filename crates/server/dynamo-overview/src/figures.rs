@@ -80,7 +80,7 @@ pub struct Figures {
     pub disk_full: bool,
     /// Whether the disk is so full that deletes are refused too.
     pub refuses_deletes: bool,
-    /// Whether a read has found a corrupt database file. Release 0.1.5 and earlier ones do not report this.
+    /// Whether the member has found a corrupt database file. Release 0.1.5 and earlier ones do not report this.
     pub has_damaged_files: bool,
     /// Second processes of other nodes, which this member has lately refused.
     pub copies: Vec<RefusedCopy>,

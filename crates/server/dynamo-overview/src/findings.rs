@@ -225,7 +225,14 @@ impl Judge<'_> {
                 "takes no writes: its disk failed",
                 "take no writes: their disks failed",
             ),
-            detail: "Stop the node, and repair or replace its disk.".into(),
+            detail: if self.facts.reporting(|it| it.storage_stopped && it.has_damaged_files)
+                == names
+            {
+                "A database file is corrupt. Check the disk. The next start rebuilds the database."
+            } else {
+                "Stop the node, and repair or replace its disk."
+            }
+            .into(),
             since: None,
             commands: vec![self.facts.tools.start("Then start", names.first()?)],
         })
@@ -237,9 +244,10 @@ impl Judge<'_> {
             level: Level::Look,
             kind: "files_damaged",
             title: clause(&names, "has a corrupt database file", "have corrupt database files"),
-            detail: "Repairs, refills and queries cannot pass the damage. Check the disk. Then, on one \
-                     node at a time, stop the node and create the empty file database/REBUILD in its data \
-                     directory. The rebuild needs space for a second copy of the database."
+            detail: "Repairs, refills and index builds cannot pass the damage. Check the disk. Then \
+                     rebuild one node at a time: stop it, and create the empty file database/REBUILD \
+                     in its data directory. A rebuild needs space for a second copy, and drops the \
+                     keys around the damage. If no other node has them, make a backup first."
                 .into(),
             since: None,
             commands: vec![self.facts.tools.start("Then start", names.first()?)],

@@ -251,7 +251,7 @@ fn render_backlog(page: &mut TextFormat, backlog: &Backlog) {
     page.gauge("dynamo_storage_compaction_paused", help, u8::from(backlog.is_compaction_paused));
     let help = "1 while the disk is so full that the node refuses deletes too.";
     page.gauge("dynamo_storage_refuses_deletes", help, u8::from(backlog.refuses_deletes));
-    let help = "1 once a read has found a corrupt database file. Only a rebuild repairs it.";
+    let help = "1 once the node has found a corrupt database file. Only a rebuild repairs it.";
     page.gauge("dynamo_storage_files_damaged", help, u8::from(backlog.has_damaged_files));
     let help = "Flushes and compactions that failed, usually for lack of space.";
     page.counter("dynamo_storage_background_failures", help, backlog.background_failures);

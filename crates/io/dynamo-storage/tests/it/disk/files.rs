@@ -237,6 +237,7 @@ fn damage_found_by_compaction_stops_writes_and_the_next_start_rebuilds() {
     let stopped = stopped.expect("writes go on over damage");
     assert!(matches!(stopped, WriteError::Io { .. }), "{stopped:?}");
     assert_eq!(engine.write(&[], Durability::Synced), Err(WriteError::Stopped));
+    assert!(engine.backlog().has_damaged_files);
     check_gets(&engine, &model, "stopped");
     drop(engine);
 
