@@ -2,6 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
+use core::cell::LazyCell;
 
 use thiserror::Error;
 
@@ -19,7 +20,7 @@ pub const ELEMENTS_MAX: usize = 256;
 /// could otherwise take 640 KiB, and the siblings of one key 500 MiB in the indexes of a bucket.
 pub const ROWS_BYTES_MAX: usize = 128 << 10;
 
-/// Longer values nearly always have too many commas for [`surely_fits`], so it does not count them.
+/// The commas of a value bound the length of its arrays. Longer values nearly always have too many for that to help.
 const COUNTED_BYTES_MAX: usize = 8 << 10;
 
 /// The encoded scalars of an index's fields.
@@ -104,9 +105,23 @@ fn begins_like_object(value: &[u8]) -> bool {
     value.strip_prefix(BYTE_ORDER_MARK).unwrap_or(value).trim_ascii_start().starts_with(b"{")
 }
 
-/// A bound on the length of each array in a value, which takes far less time than parsing.
-#[must_use]
-pub fn elements_at_most(value: &[u8]) -> usize {
+/// A bound on the rows of a value in all these indexes, which takes far less time than parsing. `None` stands for a
+/// value that is not known.
+pub fn rows_at_most<'a>(
+    definitions: impl IntoIterator<Item = &'a Definition>,
+    value: Option<&[u8]>,
+) -> usize {
+    if value.is_some_and(|value| parsed_bytes(value) == 0) {
+        return 0;
+    }
+    let counted = value.filter(|value| value.len() <= COUNTED_BYTES_MAX);
+    let elements =
+        LazyCell::new(|| counted.map_or(ELEMENTS_MAX, elements_at_most).min(ELEMENTS_MAX));
+    definitions.into_iter().map(|index| if index.has_array() { *elements } else { 1 }).sum()
+}
+
+/// A bound on the length of each array in a value.
+fn elements_at_most(value: &[u8]) -> usize {
     value.iter().filter(|it| **it == b',').count() + 1
 }
 

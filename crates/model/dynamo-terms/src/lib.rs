@@ -39,8 +39,8 @@ mod verifier;
 
 pub use definition::{DEPTH_MAX, Definition, DefinitionError, FIELD_BYTES_MAX, FIELDS_MAX};
 pub use extraction::{
-    ELEMENTS_MAX, ROWS_BYTES_MAX, Term, TooLarge, VALUE_BYTES_MAX, check_size, elements_at_most,
-    parsed_bytes, surely_fits, terms, terms_of_object,
+    ELEMENTS_MAX, ROWS_BYTES_MAX, Term, TooLarge, VALUE_BYTES_MAX, check_size, parsed_bytes,
+    rows_at_most, surely_fits, terms, terms_of_object,
 };
 pub use indexes::{INDEXES_MAX, IndexError, Indexes, NAME_BYTES_MAX, check_name};
 pub use number::Number;

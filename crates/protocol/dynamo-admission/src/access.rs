@@ -5,6 +5,7 @@ use dynamo_messages::Invalid::ValueTooLarge;
 use dynamo_messages::index::QueryRequest;
 use dynamo_messages::range::RangeRequest;
 use dynamo_messages::{Commit, Failure, Mutation, Options, Reply, Request, Snapshot, Update};
+use dynamo_protocol::Node;
 use dynamo_types::ObjectName;
 use dynamo_types::limits::{LIST_LIMIT_MAX, OBJECT_BYTES_MAX};
 use dynamo_versioning::Content;
@@ -17,6 +18,11 @@ const KEYS_PER_PERMIT: u32 = 200;
 /// A deletion lists a page, and then loads up to 16 MiB of values at a time. It takes fewer than the six permits of a
 /// full page, because it holds them for up to a second and would otherwise starve other listings.
 const DELETION_PERMITS: usize = 3;
+
+/// Parsing a byte for the secondary indexes takes about as long as copying and storing this many.
+const PARSED_BYTE_WEIGHT: usize = 3;
+/// The disk's thread takes a few microseconds for a row of an index, as it does for this many bytes of a value.
+const INDEX_ROW_WEIGHT: usize = 512;
 
 /// What a request asks of the node.
 pub(crate) enum Work<'a> {
@@ -135,6 +141,25 @@ impl<'a> Access<'a> {
             unreachable!("the request was classified as a get or a put");
         };
         access
+    }
+}
+
+/// What secondary indexes add to the weight of a write, in bytes. A value of 3 KB can have 2,048 rows.
+pub(crate) fn indexing_weight(request: &Request, node: &Node) -> usize {
+    let weight = |name: &ObjectName, content: &Content| {
+        let value = match content {
+            Content::Value { bytes, .. } => Some(&bytes[..]),
+            Content::Tombstone => None,
+        };
+        let (parsed_bytes, rows) = node.indexing_work(&name.bucket, value);
+        parsed_bytes * PARSED_BYTE_WEIGHT + rows * INDEX_ROW_WEIGHT
+    };
+    match request.plain() {
+        Request::Mutate(Mutation { name, content, .. }) => weight(name, content),
+        Request::Commit(Commit { operations, .. }) => {
+            operations.iter().filter_map(|it| Some(weight(&it.name, it.content.as_ref()?))).sum()
+        }
+        _ => 0,
     }
 }
 

@@ -8,7 +8,7 @@ use dynamo_types::id_map::IdMap;
 use dynamo_types::limits::{OBJECT_BYTES_MAX, TIMEOUT_MS_MAX};
 use dynamo_types::{Instant, Now};
 
-use crate::access::{Access, Kind, Work, object_bytes};
+use crate::access::{Access, Kind, Work, indexing_weight, object_bytes};
 use crate::classes::Class;
 use crate::foreground::Foreground;
 use crate::large_keys::LargeKeys;
@@ -117,7 +117,7 @@ impl Admission {
         self.limits.default_timeout
     }
 
-    /// Decides about a new request. Admission only asks `node` how slow the disks are.
+    /// Decides about a new request. Admission only asks `node` how slow the disks are, and what its indexes cost.
     pub fn admit(
         &mut self,
         node: &mut Node,
@@ -215,9 +215,14 @@ impl Admission {
                     return Verdict::Start(request);
                 };
                 match kind {
-                    Kind::Put { bytes } if bytes > self.limits.small_put_bytes_max => {
-                        self.keys.note_request(&request, bytes);
-                        (Class::LargeWrites, Weight::Fixed(bytes), timeout)
+                    Kind::Put { bytes }
+                        if let weight = bytes + indexing_weight(&request, node)
+                            && weight > self.limits.small_put_bytes_max =>
+                    {
+                        if bytes > self.limits.small_put_bytes_max {
+                            self.keys.note_request(&request, bytes);
+                        }
+                        (Class::LargeWrites, Weight::Fixed(weight), timeout)
                     }
                     Kind::Put { .. } if yields => {
                         (Class::Bulk, Weight::Fixed(bulk_weight), timeout)

@@ -6,7 +6,8 @@
 //!
 //! - **Large puts** take turns. A put in progress is copied for the disk and for each replica, so a
 //!   burst would overflow their queues, and most puts would end with an unknown outcome. A waiting
-//!   put has one copy, and can still be refused.
+//!   put has one copy, and can still be refused. A write also counts as large if its secondary indexes
+//!   cause much work.
 //! - **Gets of large objects** take turns too. In a burst, each would hold a part of the memory and
 //!   of the links, and all would fail or come too late.
 //! - **Bulk work**, such as a backup, is limited according to the request rate of other clients. Hundreds

@@ -5,8 +5,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use dynamo_datatypes::{Command, Outcome, Summary};
+use dynamo_messages::index::Index;
 use dynamo_messages::{Mutation, ObjectReply, Options, RequestExtras, Update};
-use dynamo_protocol::{Genesis, GenesisMember, MemoryDisk, NodeConfig, Zone};
+use dynamo_protocol::{Event, Genesis, GenesisMember, MemoryDisk, NodeConfig, Zone};
 use dynamo_types::{
     Bucket, ClusterId, Format, Key, NodeId, ObjectName, PartitionCount, QuorumScope, Replication,
     RequestId, WallTime,
@@ -357,5 +358,28 @@ fn bulk_work_yields_in_proportion_to_the_recent_rate_of_other_clients() {
             clients.take(300).map(|client| admission.admit_bulk(node, now, client, get(), 0));
         assert_eq!(verdicts.filter(|it| *it != Verdict::Wait).count(), expected, "{rates:?}");
         admission.check_invariants();
+    }
+}
+
+#[test]
+fn a_small_write_waits_like_a_large_one_if_it_may_change_many_index_rows() {
+    let write = |content| Request::Mutate(Mutation::new(name(), content, RequestId(1)));
+    let tagged = |elements| {
+        let value = alloc::format!(r#"{{"a": {:?}}}"#, vec![0; elements]);
+        write(Content::Value { bytes: value.into(), content_type: "".into() })
+    };
+    for (request, in_progress) in [
+        (tagged(3), 1000),
+        (put(4000, None), 1000),
+        (tagged(256), 125),
+        (write(Content::Tombstone), 128),
+    ] {
+        let (mut shell, mut disk) = (Shell::new(), MemoryDisk::default());
+        let index = Request::PutIndex(Index::new(name().bucket, "i".into(), vec!["a[]".into()]));
+        shell.node.handle(at(0), Event::Requested { client: ClientId(0), request: index });
+        while disk.poll_effect(&mut shell.node, at(0)).is_some() {}
+        let starts =
+            |client: &u64| matches!(shell.admit(*client, request.clone()), Verdict::Start(_));
+        assert_eq!((1..=1000).filter(starts).count(), in_progress);
     }
 }

@@ -10,7 +10,7 @@ use core::any::Any;
 use dynamo_coordination::key_request::KeyRequest;
 use dynamo_messages::{Invalid, OperationId, Reply};
 use dynamo_replica::{Computation, Overflow, SizeCheck};
-use dynamo_terms::{TooLarge, surely_fits};
+use dynamo_terms::{Definition, TooLarge, surely_fits};
 use dynamo_types::Instant;
 use dynamo_versioning::Record;
 
@@ -38,12 +38,16 @@ impl SizeChecksState {
 }
 
 impl SizeChecks<'_> {
-    /// Whether the request has a value that may exceed a limit.
+    /// Whether the request has a value that may exceed a limit, or whose rows may pile up after it is acknowledged.
     #[inline]
     pub(crate) fn must_check(&self, request: &KeyRequest) -> bool {
         self.buckets.table().indexes(&request.name.bucket).is_some_and(|indexes| {
             let definitions = || indexes.iter().map(|(_, fields)| fields);
-            !request.values().all(|(key, value)| surely_fits(definitions(), key.as_bytes(), value))
+            let may_pile_up =
+                request.name.bucket.is_linearizable() && definitions().any(Definition::has_array);
+            request.values().any(|(key, value)| {
+                may_pile_up || !surely_fits(definitions(), key.as_bytes(), value)
+            })
         })
     }
 
@@ -96,7 +100,11 @@ impl SizeChecks<'_> {
         let definitions = indexes.into_iter().flat_map(|it| it.iter().map(|(_, fields)| fields));
         let check = SizeCheck::new(definitions, request.values());
         let now = self.base.now.monotonic;
-        let trial = match self.base.replica.try_size_check(now, woken.map(|(id, _)| id), &check) {
+        let trial = match self.base.replica.try_size_check(
+            now,
+            woken.map(|(id, _)| id),
+            (&request.name.bucket, &check),
+        ) {
             Ok(outcome) => return self.conclude(write, outcome),
             Err(trial) => trial,
         };

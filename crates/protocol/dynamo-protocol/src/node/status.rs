@@ -13,6 +13,7 @@ use dynamo_register::Register;
 use dynamo_repair::anti_entropy::AntiEntropyCounters;
 use dynamo_replica::{HintCount, IndexId, LoadOwner};
 use dynamo_ring::ReplicaSet;
+use dynamo_terms::{parsed_bytes, rows_at_most};
 use dynamo_types::{Bucket, Format, NodeId, ObjectName, PartitionId, Replication, WallTime};
 use dynamo_versioning::DotSet;
 
@@ -300,6 +301,18 @@ impl Node {
     #[must_use]
     pub fn has_sorted_index(&self) -> bool {
         self.base.replica.has_index(dynamo_replica::IndexOrder::Key)
+    }
+
+    /// The work of secondary indexes for a put or, without a value, for a delete: the bytes that a replica parses, and a
+    /// bound on the rows that it writes. A shell can use them to limit the writes in progress.
+    #[must_use]
+    #[inline]
+    pub fn indexing_work(&self, bucket: &Bucket, value: Option<&[u8]>) -> (usize, usize) {
+        let indexes = self.buckets.table().indexes(bucket).filter(|it| it.iter().len() > 0);
+        indexes.map_or((0, 0), |indexes| {
+            let rows = rows_at_most(indexes.iter().map(|(_, fields)| fields), value);
+            (value.map_or(0, parsed_bytes), rows)
+        })
     }
 
     /// The secondary indexes that this node is still building. Each has its bucket, its name, and the percentage

@@ -6,7 +6,7 @@ use dynamo_messages::{Failure, Invalid, Mutation, Options, Reply, Request};
 use dynamo_protocol::{Column, LongWorkSettings, StoreWrite, rows};
 use dynamo_simulator::script::{Script, Traffic};
 use dynamo_terms::Query;
-use dynamo_types::{Bytes, PartitionCount};
+use dynamo_types::{Bucket, Bytes, PartitionCount};
 
 use super::{MINUTE, SECOND, bucket, is_invalid, is_stored, node, row_keys};
 use crate::steps::keys;
@@ -100,6 +100,27 @@ fn a_put_whose_size_check_waits_for_half_of_its_timeout_is_refused_and_changes_n
         assert!(!script.has_row(node(1), &key));
     }
     assert!(is_stored(&script.put(node(1), "later", &tagged(1, 0), &[])));
+}
+
+#[test]
+fn linearizable_puts_are_not_acknowledged_faster_than_the_worker_makes_their_rows() {
+    let (mut script, bucket) = (cluster(1), Bucket::parse(":b").unwrap());
+    let fields = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    for field in fields {
+        let index = Index::new(bucket.clone(), field.into(), vec![format!("{field}[]")]);
+        script.request(node(1), Request::PutIndex(index));
+    }
+    await_builds(&mut script);
+    let arrays = fields.map(|field| format!(r#""{field}": {:?}"#, Vec::from_iter(0..256)));
+    let value = format!("{{{}}}", arrays.join(",")).replace(' ', "");
+    for (earlier, key) in keys("k", 10).iter().enumerate() {
+        let mut put = script.mutation(key, Some(&value), &[]);
+        put.name.bucket = bucket.clone();
+        let put = script.ask(node(1), Request::Mutate(put));
+        assert!(script.wait_for(SECOND, SECOND / 100, |script| script.answer(put).is_some()));
+        assert!(is_stored(script.answer(put).unwrap().plain()));
+        assert!(term_rows(&script, node(1)).len() >= earlier * 8 * 256);
+    }
 }
 
 #[test]

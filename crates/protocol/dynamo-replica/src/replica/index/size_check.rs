@@ -5,10 +5,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Interpreter};
 use dynamo_messages::OperationId;
-use dynamo_terms::{Definition, TooLarge, check_size, parsed_bytes};
-use dynamo_types::{Instant, Key};
+use dynamo_terms::{Definition, TooLarge, check_size};
+use dynamo_types::{Bucket, Instant, Key};
 
-use super::terms::BYTES_PER_STEP;
+use super::terms::{parsing_steps, row_steps};
 use crate::replica::{Computation, Replica, Trial, Waiter};
 
 /// The values of one write, with the indexes that must be able to hold them.
@@ -49,14 +49,20 @@ impl Replica {
         &mut self,
         now: Instant,
         woken: Option<OperationId>,
-        check: &SizeCheck,
+        (bucket, check): (&Bucket, &SizeCheck),
     ) -> Result<Result<(), TooLarge>, Trial> {
-        let bytes: usize = check.values.iter().map(|(_, value)| parsed_bytes(value)).sum();
+        let steps_of = |(_, value): &(Key, Bytes)| {
+            // A linearizable write is acknowledged before its rows are made. Charging them here makes the next
+            // write wait behind those rows, so that no backlog can build up.
+            let rows = bucket.is_linearizable().then(|| row_steps(check.indexes.iter(), value));
+            parsing_steps(value) + rows.unwrap_or(0)
+        };
+        let steps = check.values.iter().map(steps_of).sum();
         let trial = self.schedule.trial(now, woken.map(Waiter::Operation));
-        if !trial.has_room_for(bytes / BYTES_PER_STEP) {
+        if !trial.has_room_for(steps) {
             return Err(trial);
         }
-        self.schedule.spend_steps(now, bytes / BYTES_PER_STEP);
+        self.schedule.spend_steps(now, steps);
         Ok(check.outcome())
     }
 }

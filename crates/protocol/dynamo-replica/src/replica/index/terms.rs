@@ -13,14 +13,13 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Interpreter};
-use dynamo_terms::{Definition, ELEMENTS_MAX, elements_at_most, parsed_bytes, terms_of_object};
+use dynamo_terms::{Definition, parsed_bytes, rows_at_most, terms_of_object};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Key, Now};
 use dynamo_versioning::{Content, Record, Sibling};
 
 use super::{delete, mark};
 use crate::counters::Counters;
-use crate::long_work::SHORT_STEPS_MAX;
 use crate::replica::task::{Computation, Task, TaskKind};
 use crate::replica::{Job, Overflow, Place, Replica, SlotKey, Waiter};
 use crate::rows::IndexId;
@@ -28,7 +27,7 @@ use crate::rows::IndexId;
 /// What making a row and adding it to a batch costs in the steps of the schedule, of about 15 ns each.
 const ROW_STEPS: usize = 120;
 /// Parsing takes a step for this many bytes, unless the value consists of long strings.
-pub(super) const BYTES_PER_STEP: usize = 2;
+const BYTES_PER_STEP: usize = 2;
 
 /// One task of the worker serves several jobs, or a hot key could never work off its queue. It takes no further job
 /// after this many steps: about 15 ms, or 5 MiB of rows.
@@ -121,20 +120,7 @@ impl Replica {
         queue: &VecDeque<Job>,
     ) -> Option<usize> {
         let definitions = || self.index.secondaries.maintained(&key.name.bucket).map(|it| it.1);
-        let (indexes, arrays) =
-            (definitions().count(), definitions().filter(|it| it.has_array()).count());
-        let steps = |value: &Bytes| {
-            if parsed_bytes(value) == 0 {
-                return 0;
-            }
-            let elements = match value.len() / BYTES_PER_STEP {
-                _ if arrays == 0 => 0,
-                // Such a value is long work anyway.
-                most if most > SHORT_STEPS_MAX => ELEMENTS_MAX,
-                _ => elements_at_most(value).min(ELEMENTS_MAX),
-            };
-            value.len() / BYTES_PER_STEP + (indexes + arrays * elements) * ROW_STEPS
-        };
+        let steps = |value: &Bytes| parsing_steps(value) + row_steps(definitions(), value);
         let waiter = Waiter::Slot(key.clone());
         let trial = self.schedule.trial(now, self.schedule.has_woken().then(|| waiter.clone()));
         let (mut spent, mut jobs) = (values_of(held.siblings()).map(steps).sum::<usize>(), 0);
@@ -230,6 +216,14 @@ impl Replica {
         counters.values_not_indexed += too_large.len() as u64;
         bytes
     }
+}
+
+pub(super) fn parsing_steps(value: &[u8]) -> usize {
+    parsed_bytes(value) / BYTES_PER_STEP
+}
+
+pub(super) fn row_steps<'a>(indexes: impl Iterator<Item = &'a Definition>, value: &[u8]) -> usize {
+    rows_at_most(indexes, Some(value)) * ROW_STEPS
 }
 
 fn indexed_values(record: &Record, now: Now) -> Vec<&Bytes> {
