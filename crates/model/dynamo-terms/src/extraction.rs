@@ -20,7 +20,8 @@ pub const ELEMENTS_MAX: usize = 256;
 /// could otherwise take 640 KiB, and the siblings of one key 500 MiB in the indexes of a bucket.
 pub const ROWS_BYTES_MAX: usize = 128 << 10;
 
-/// The commas of a value bound the length of its arrays. Longer values nearly always have too many for that to help.
+/// In a value up to this size, the commas are counted as a bound on the length of its arrays. A longer value is assumed to
+/// have full arrays.
 const COUNTED_BYTES_MAX: usize = 8 << 10;
 
 /// The encoded scalars of an index's fields.
@@ -105,18 +106,18 @@ fn begins_like_object(value: &[u8]) -> bool {
     value.strip_prefix(BYTE_ORDER_MARK).unwrap_or(value).trim_ascii_start().starts_with(b"{")
 }
 
-/// A bound on the rows of a value in all these indexes, which takes far less time than parsing. `None` stands for a
-/// value that is not known.
+/// A bound on the rows of a value in all these indexes, which takes far less time than parsing.
 pub fn rows_at_most<'a>(
     definitions: impl IntoIterator<Item = &'a Definition>,
-    value: Option<&[u8]>,
+    value: &[u8],
 ) -> usize {
-    if value.is_some_and(|value| parsed_bytes(value) == 0) {
+    if parsed_bytes(value) == 0 {
         return 0;
     }
-    let counted = value.filter(|value| value.len() <= COUNTED_BYTES_MAX);
-    let elements =
-        LazyCell::new(|| counted.map_or(ELEMENTS_MAX, elements_at_most).min(ELEMENTS_MAX));
+    let elements = LazyCell::new(|| match value.len() {
+        ..=COUNTED_BYTES_MAX => elements_at_most(value).min(ELEMENTS_MAX),
+        _ => ELEMENTS_MAX,
+    });
     definitions.into_iter().map(|index| if index.has_array() { *elements } else { 1 }).sum()
 }
 

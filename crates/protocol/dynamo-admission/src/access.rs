@@ -21,7 +21,7 @@ const DELETION_PERMITS: usize = 3;
 
 /// Parsing a byte for the secondary indexes takes about as long as copying and storing this many.
 const PARSED_BYTE_WEIGHT: usize = 3;
-/// The disk's thread takes a few microseconds for a row of an index, as it does for this many bytes of a value.
+/// Writing one index row costs about as much as this many bytes of a value.
 const INDEX_ROW_WEIGHT: usize = 512;
 
 /// What a request asks of the node.
@@ -147,11 +147,8 @@ impl<'a> Access<'a> {
 /// What secondary indexes add to the weight of a write, in bytes. A value of 3 KB can have 2,048 rows.
 pub(crate) fn indexing_weight(request: &Request, node: &Node) -> usize {
     let weight = |name: &ObjectName, content: &Content| {
-        let value = match content {
-            Content::Value { bytes, .. } => Some(&bytes[..]),
-            Content::Tombstone => None,
-        };
-        let (parsed_bytes, rows) = node.indexing_work(&name.bucket, value);
+        let Content::Value { bytes, .. } = content else { return 0 };
+        let (parsed_bytes, rows) = node.indexing_work(&name.bucket, bytes);
         parsed_bytes * PARSED_BYTE_WEIGHT + rows * INDEX_ROW_WEIGHT
     };
     match request.plain() {

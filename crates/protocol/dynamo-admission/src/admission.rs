@@ -129,7 +129,7 @@ impl Admission {
         if request.object().is_some() {
             self.foreground.note_request(now.monotonic);
         }
-        self.decide(node, now, (client, request), 0, refused_reads)
+        self.decide(node, now, (client, request), None, refused_reads)
     }
 
     /// Like [`admit`](Self::admit), for a request of bulk work.
@@ -142,7 +142,7 @@ impl Admission {
         refused_reads: u64,
     ) -> Verdict {
         let weight = self.foreground.requests_per_second(now.monotonic).min(self.limits.busy_rate);
-        self.decide(node, now, (client, request), weight, refused_reads)
+        self.decide(node, now, (client, request), Some(weight), refused_reads)
     }
 
     /// Like [`admit`](Self::admit), for a get behind other requests on its connection. After its wait
@@ -191,15 +191,16 @@ impl Admission {
         self.is_stopping = true;
     }
 
-    /// `bulk_weight` is 0 unless the request is bulk work that must yield.
+    /// `bulk` is the weight of a request of bulk work, which is 0 unless it must yield.
     fn decide(
         &mut self,
         node: &mut Node,
         now: Now,
         (client, mut request): (ClientId, Request),
-        bulk_weight: usize,
+        bulk: Option<usize>,
         refused_reads: u64,
     ) -> Verdict {
+        let bulk_weight = bulk.unwrap_or(0);
         let (arrived, yields) = (now.monotonic, bulk_weight > 0);
         let (class, weight, timeout) = match Work::of(&mut request, &self.keys) {
             Work::Exempt => return Verdict::Start(request),
@@ -215,13 +216,17 @@ impl Admission {
                     return Verdict::Start(request);
                 };
                 match kind {
+                    Kind::Put { bytes } if bytes > self.limits.small_put_bytes_max => {
+                        self.keys.note_request(&request, bytes);
+                        let weight = bytes + indexing_weight(&request, node);
+                        (Class::LargeWrites, Weight::Fixed(weight), timeout)
+                    }
+                    // Small bulk writes only yield, so that a restore is never refused.
                     Kind::Put { bytes }
-                        if let weight = bytes + indexing_weight(&request, node)
+                        if bulk.is_none()
+                            && let weight = bytes + indexing_weight(&request, node)
                             && weight > self.limits.small_put_bytes_max =>
                     {
-                        if bytes > self.limits.small_put_bytes_max {
-                            self.keys.note_request(&request, bytes);
-                        }
                         (Class::LargeWrites, Weight::Fixed(weight), timeout)
                     }
                     Kind::Put { .. } if yields => {

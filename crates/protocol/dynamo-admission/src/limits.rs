@@ -12,7 +12,7 @@ use dynamo_types::limits::TIMEOUT_MS_MAX;
 pub struct Limits {
     /// The timeout of a request that names none.
     pub default_timeout: Duration,
-    /// Puts up to this size never wait.
+    /// Puts up to this size never wait, unless they cause much indexing.
     pub small_put_bytes_max: usize,
     /// Gets of objects up to this size never wait.
     pub small_object_bytes_max: usize,

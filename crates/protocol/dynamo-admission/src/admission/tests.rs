@@ -362,7 +362,7 @@ fn bulk_work_yields_in_proportion_to_the_recent_rate_of_other_clients() {
 }
 
 #[test]
-fn a_small_write_waits_like_a_large_one_if_it_may_change_many_index_rows() {
+fn a_small_write_waits_like_a_large_one_if_it_may_have_many_index_rows() {
     let write = |content| Request::Mutate(Mutation::new(name(), content, RequestId(1)));
     let tagged = |elements| {
         let value = alloc::format!(r#"{{"a": {:?}}}"#, vec![0; elements]);
@@ -372,7 +372,7 @@ fn a_small_write_waits_like_a_large_one_if_it_may_change_many_index_rows() {
         (tagged(3), 1000),
         (put(4000, None), 1000),
         (tagged(256), 125),
-        (write(Content::Tombstone), 128),
+        (write(Content::Tombstone), 1000),
     ] {
         let (mut shell, mut disk) = (Shell::new(), MemoryDisk::default());
         let index = Request::PutIndex(Index::new(name().bucket, "i".into(), vec!["a[]".into()]));

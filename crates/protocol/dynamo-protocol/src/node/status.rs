@@ -303,15 +303,14 @@ impl Node {
         self.base.replica.has_index(dynamo_replica::IndexOrder::Key)
     }
 
-    /// The work of secondary indexes for a put or, without a value, for a delete: the bytes that a replica parses, and a
-    /// bound on the rows that it writes. A shell can use them to limit the writes in progress.
+    /// What indexing a value in this bucket takes: the bytes that a replica parses, and a bound on the value's rows. A
+    /// runtime can use them to limit the puts in progress.
     #[must_use]
     #[inline]
-    pub fn indexing_work(&self, bucket: &Bucket, value: Option<&[u8]>) -> (usize, usize) {
+    pub fn indexing_work(&self, bucket: &Bucket, value: &[u8]) -> (usize, usize) {
         let indexes = self.buckets.table().indexes(bucket).filter(|it| it.iter().len() > 0);
         indexes.map_or((0, 0), |indexes| {
-            let rows = rows_at_most(indexes.iter().map(|(_, fields)| fields), value);
-            (value.map_or(0, parsed_bytes), rows)
+            (parsed_bytes(value), rows_at_most(indexes.iter().map(|(_, fields)| fields), value))
         })
     }
 

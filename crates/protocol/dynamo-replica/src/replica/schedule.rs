@@ -3,6 +3,9 @@
 //! Commands first run as a *trial* on the state machine's thread, within a small budget. If that does not
 //! suffice, the request waits: for the next turn if this one was used up, and else for the shell's worker.
 //! The worker has one task at a time, which also bounds the memory of all long work.
+//!
+//! The schedule also stands still while the disk has too many rows of secondary indexes to write. A small write can
+//! change thousands of rows, and all later stores would queue behind them.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
@@ -20,6 +23,10 @@ use crate::long_work::LongWorkSettings;
 const WOKEN_PER_TURN_MAX: usize = 32;
 /// The shortest wait for a next turn. Meanwhile the shell serves its sockets.
 const REST_MIN: Duration = Duration::from_millis(1);
+
+/// The schedule waits for the disk once the unstored index rows have taken the steps of this many turns. By default,
+/// that is about 13,000 rows, which the disk's thread writes in about 50 ms.
+const UNSTORED_TURNS_MAX: usize = 4;
 
 /// A request whose commands have yet to run.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +89,8 @@ pub(crate) struct Schedule {
     turn: Instant,
     spent: usize,
     woken_in_turn: usize,
+    /// The steps of the index rows in the stores that have not ended.
+    unstored_steps: usize,
     worker: Worker,
     /// The task that the shell has yet to poll.
     unpolled: Option<Box<Task>>,
@@ -107,7 +116,7 @@ impl Schedule {
             let budget = Budget::default();
             return Trial { budget, is_full: true, may_overflow: false, steps: usize::MAX };
         };
-        let is_full = self.for_next_turn.is_empty() && self.has_room()
+        let is_full = self.for_next_turn.is_empty() && self.has_room() && !self.awaits_disk()
             || waiter.is_some_and(|waiter| self.woken.contains(&waiter));
         let steps = if is_full { settings.request_steps } else { settings.free_steps };
         Trial { budget: Budget::trial(steps), is_full, may_overflow: true, steps }
@@ -126,6 +135,15 @@ impl Schedule {
     pub(crate) fn spend_steps(&mut self, now: Instant, steps: usize) {
         self.note_time(now);
         self.spent = self.spent.saturating_add(steps);
+    }
+
+    /// Counts the steps of a store's index rows until [`rows_stored`](Self::rows_stored) gets them.
+    pub(super) fn storing_rows(&mut self, steps: usize) {
+        self.unstored_steps += steps;
+    }
+
+    pub(super) fn rows_stored(&mut self, steps: usize) {
+        self.unstored_steps -= steps;
     }
 
     /// Finds a place for a request whose trial has failed.
@@ -220,6 +238,9 @@ impl Schedule {
             self.released.insert(waiter.clone());
             return Some(waiter);
         }
+        if self.awaits_disk() {
+            return None;
+        }
         // Every turn wakes one, however much the free requests have spent.
         if self.woken_in_turn > 0 && !self.has_room() || self.woken_in_turn == WOKEN_PER_TURN_MAX {
             return None;
@@ -244,7 +265,7 @@ impl Schedule {
         let is_worker_free = matches!(self.worker, Worker::Idle) && self.released.is_empty();
         let has_work =
             !self.for_next_turn.is_empty() || is_worker_free && !self.for_worker.is_empty();
-        has_work.then(|| self.turn + REST_MIN)
+        (has_work && !self.awaits_disk()).then(|| self.turn + REST_MIN)
     }
 
     /// Whether decoding so many bytes may take more than the free steps. A byte takes at most two.
@@ -278,6 +299,13 @@ impl Schedule {
 
     fn has_room(&self) -> bool {
         self.settings.as_ref().is_some_and(|it| self.spent + it.request_steps <= it.turn_steps)
+    }
+
+    #[inline]
+    fn awaits_disk(&self) -> bool {
+        self.settings
+            .as_ref()
+            .is_some_and(|it| self.unstored_steps / UNSTORED_TURNS_MAX > it.turn_steps)
     }
 
     /// All events of a turn have the same time.

@@ -175,6 +175,8 @@ struct Storing {
     awaiting: Awaiting,
     /// Bytes of the jobs that are being stored.
     bytes: usize,
+    /// The steps of the store's rows in secondary indexes.
+    row_steps: usize,
 }
 
 impl Slots {

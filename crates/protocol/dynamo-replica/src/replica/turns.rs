@@ -94,6 +94,8 @@ pub(super) struct TurnResult {
     pub(super) barriers: Vec<ReplyTo>,
     /// Whether a build asks for the record's rows in the secondary indexes.
     pub(super) is_reindexed: bool,
+    /// The steps of the index rows that the turn has added to the batch.
+    pub(super) row_steps: usize,
     /// Bytes of the jobs that have run.
     pub(super) bytes: usize,
     /// Whether a job was a part of a client's request.
@@ -145,6 +147,7 @@ impl<'a> Turn<'a> {
                 awaiting: Awaiting::new(),
                 barriers: Vec::new(),
                 is_reindexed: false,
+                row_steps: 0,
                 bytes: 0,
                 serves_client: false,
                 is_scheduled: false,

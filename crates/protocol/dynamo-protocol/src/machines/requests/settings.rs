@@ -32,7 +32,7 @@ use super::operations::Operation;
 use crate::effect::Lane;
 use crate::event::ClientId;
 use crate::machines::base::invalid;
-use crate::machines::base::replies::{OVERLOADED, Origin};
+use crate::machines::base::replies::Origin;
 use crate::machines::buckets::Buckets;
 use crate::machines::membership::UNCONFIRMED;
 
@@ -354,8 +354,8 @@ impl Requests<'_> {
         if wanted.is_some() && found != wanted.as_ref() {
             return match found.cloned() {
                 Some(other) => self.refuse_index(set.origin, &IndexError::Conflict(other)),
-                // A concurrent change has removed the index. A retry creates it, or is told why it cannot.
-                None => self.fail(set.origin, OVERLOADED),
+                // A concurrent change has removed the index, perhaps after it took effect.
+                None => self.fail(set.origin, Failure::OutcomeUnknown { reached: 0, needed }),
             };
         }
         self.answer(set.origin, self.buckets.indexes_reply(Some(&set.bucket)));

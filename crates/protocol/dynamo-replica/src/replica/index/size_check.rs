@@ -53,7 +53,7 @@ impl Replica {
     ) -> Result<Result<(), TooLarge>, Trial> {
         let steps_of = |(_, value): &(Key, Bytes)| {
             // A linearizable write is acknowledged before its rows are made. Charging them here makes the next
-            // write wait behind those rows, so that no backlog can build up.
+            // write wait behind the rows that this node has yet to make.
             let rows = bucket.is_linearizable().then(|| row_steps(check.indexes.iter(), value));
             parsing_steps(value) + rows.unwrap_or(0)
         };

@@ -167,14 +167,15 @@ impl Replica {
         Parsed { indexes, key: key.name.key.clone(), values: Vec::new(), jobs: 0 }
     }
 
-    /// Adds the writes to the batch that turn the rows of `before` into those of `after`. Returns their bytes.
+    /// Adds the writes to the batch that turn the rows of `before` into those of `after`. Returns their bytes and
+    /// their steps.
     pub(in crate::replica) fn update_terms(
         &mut self,
         now: Now,
         key: &SlotKey,
         TermChange { before, after, is_reindexed, parsed }: TermChange<'_>,
         counters: &mut Counters,
-    ) -> usize {
+    ) -> (usize, usize) {
         let ids = || self.index.secondaries.maintained(&key.name.bucket).map(|it| it.0);
         let parsed = parsed.filter(|it| it.indexes.iter().map(|it| &it.0).eq(ids()));
         let mut parsed = parsed.map_or_else(|| self.unparsed(key), |it| *it);
@@ -188,7 +189,7 @@ impl Replica {
         if planted(PlantedBug::IndexIgnoresSurvivors) {
             survivors.clear();
         }
-        let (mut bytes, mut has_new_rows, mut too_large) = (0, false, BTreeSet::new());
+        let (mut bytes, mut rows, mut has_new_rows, mut too_large) = (0, 0, false, BTreeSet::new());
         for index in 0..parsed.indexes.len() {
             let is_built = is_reindexed && self.index.is_page_for(&parsed.indexes[index].0);
             let added = if is_built { &new } else { &arrived };
@@ -204,6 +205,7 @@ impl Replica {
                 lost.retain(|row| lacks(&surviving, row));
             }
             bytes += lost.iter().chain(&gained).map(Bytes::len).sum::<usize>();
+            rows += lost.len() + gained.len();
             has_new_rows |= !gained.is_empty();
             let writes = lost.into_iter().map(delete).chain(gained.into_iter().map(mark));
             writes.for_each(|write| self.stores.add_write(write));
@@ -214,7 +216,7 @@ impl Replica {
             markers.for_each(|marker| self.stores.add_write(marker));
         }
         counters.values_not_indexed += too_large.len() as u64;
-        bytes
+        (bytes, rows * ROW_STEPS)
     }
 }
 
@@ -223,7 +225,7 @@ pub(super) fn parsing_steps(value: &[u8]) -> usize {
 }
 
 pub(super) fn row_steps<'a>(indexes: impl Iterator<Item = &'a Definition>, value: &[u8]) -> usize {
-    rows_at_most(indexes, Some(value)) * ROW_STEPS
+    rows_at_most(indexes, value) * ROW_STEPS
 }
 
 fn indexed_values(record: &Record, now: Now) -> Vec<&Bytes> {

@@ -176,7 +176,7 @@ impl Replica {
         let State::Storing(storing) = core::mem::replace(&mut slot.state, State::Scheduled) else {
             unreachable!("a slot waits for its store");
         };
-        let Storing { before, after, row_to_cache, awaiting, bytes } = *storing;
+        let Storing { before, after, row_to_cache, awaiting, bytes, row_steps } = *storing;
         let applied = matches!(outcome, WriteOutcome::Stored { .. });
         if key.place == Place::Own {
             if applied {
@@ -195,6 +195,7 @@ impl Replica {
             slot.queue.iter_mut().for_each(Job::awaited_store_failed);
         }
         self.slots.bytes -= bytes;
+        self.schedule.rows_stored(row_steps);
         self.stores.answer(awaiting, outcome, &mut self.effects);
         if !slot.queue.is_empty() {
             self.run_turn(now, slot, if applied { after } else { before }, counters);
@@ -297,7 +298,8 @@ impl Replica {
             let after = if result.changed { &next.stored.record } else { before };
             let change = TermChange { before, after, is_reindexed: result.is_reindexed, parsed };
             // A small value can have far larger rows, so they count until they are stored.
-            let bytes = self.update_terms(now, key, change, counters);
+            let bytes;
+            (bytes, result.row_steps) = self.update_terms(now, key, change, counters);
             result.bytes += bytes;
             self.slots.bytes += bytes;
         }
@@ -313,8 +315,16 @@ impl Replica {
         result: TurnResult,
     ) -> Box<Storing> {
         let TurnResult {
-            entries, collected, durability, mut awaiting, bytes, serves_client, ..
+            entries,
+            collected,
+            durability,
+            mut awaiting,
+            bytes,
+            serves_client,
+            row_steps,
+            ..
         } = result;
+        self.schedule.storing_rows(row_steps);
         if planted(PlantedBug::AckBeforeSync) {
             let outcome = WriteOutcome::Stored { synced: true };
             self.stores.answer(awaiting.drain(..), outcome, &mut self.effects);
@@ -354,7 +364,7 @@ impl Replica {
                 self.stores.add_write(mark);
             }
         }
-        Box::new(Storing { before, after, row_to_cache, awaiting, bytes })
+        Box::new(Storing { before, after, row_to_cache, awaiting, bytes, row_steps })
     }
 
     /// The write that stores `after`. Also updates the index, or the hint space.
