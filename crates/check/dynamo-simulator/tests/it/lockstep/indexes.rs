@@ -127,6 +127,7 @@ fn linearizable_puts_are_not_acknowledged_faster_than_the_worker_makes_their_row
 fn deletes_of_values_with_many_rows_wait_for_a_slow_disk_while_small_puts_reach_it() {
     let mut script = cluster(1);
     create(&mut script, node(1), "tags[]");
+    await_builds(&mut script);
     let all = keys("k", 40);
     let contexts = Vec::from_iter(all.iter().map(|key| {
         script.wait(SECOND / 100);
