@@ -124,11 +124,11 @@ fn linearizable_puts_are_not_acknowledged_faster_than_the_worker_makes_their_row
 }
 
 #[test]
-fn deletes_of_values_with_many_rows_wait_for_a_slow_disk_while_small_puts_reach_it() {
-    let mut script = cluster(1);
+fn deletes_of_values_with_many_rows_wait_for_a_slow_disk_while_small_puts_pass() {
+    let mut script = cluster(3);
     create(&mut script, node(1), "tags[]");
     await_builds(&mut script);
-    let all = keys("k", 40);
+    let all = keys("k", 60);
     let contexts = Vec::from_iter(all.iter().map(|key| {
         script.wait(SECOND / 100);
         script.write(node(1), key, &tagged(256, 0), &[])
@@ -137,15 +137,15 @@ fn deletes_of_values_with_many_rows_wait_for_a_slow_disk_while_small_puts_reach_
     (settings.turn_steps, settings.request_steps) = (40_000, 40_000);
     script.call(node(1), |node, _| node.delegate_long_work(settings));
     script.faults().held_disks.insert(node(1));
-    script.seen().stores.clear();
     for (key, context) in all.iter().zip(&contexts) {
         script.ask_put(node(1), key, None, &[context]);
     }
     script.wait(SECOND / 5);
-    let stores = script.seen().stores.len();
-    assert!((6..10).contains(&stores), "{stores}");
+    // The other replicas get a delete only once its coordinator has made its rows.
+    // It runs the first delete, and the 32 that one iteration wakes together.
+    assert_eq!(term_rows(&script, node(2)).len(), (60 - 33) * 256);
     script.ask_put(node(1), "small", Some(&tagged(1, 0)), &[]);
-    assert_eq!(script.seen().stores.len(), stores + 1);
+    assert!(script.has_row(node(2), "small"));
     script.release_disks();
     script.wait(SECOND / 5);
     assert_eq!(term_rows(&script, node(1)).len(), 1);
