@@ -88,7 +88,7 @@ pub(super) async fn step(
     let (new, old) = ((step + LIVING_STEPS).to_string(), step.to_string());
     let value = STANDARD.encode(json!({"tags": [new]}).to_string());
     let fill = |text: &str| text.replace("NEW", &new).replace("OLD", &old).replace("VALUE", &value);
-    let passing = step.is_multiple_of(INDEX_STEPS).then(|| match step / INDEX_STEPS % 2 {
+    let passing = step.is_multiple_of(INDEX_STEPS).then_some(match step / INDEX_STEPS % 2 {
         0 => ("PUT", "/v1/buckets/users/indexes/passing", r#"{"fields":["n"]}"#),
         _ => ("DELETE", "/v1/buckets/users/indexes/passing", ""),
     });

@@ -17,7 +17,9 @@ fn cluster(nodes: u8) -> Script {
         options.partitions = PartitionCount::new(1).unwrap();
         (options.limits.value_bytes_max, options.long_work_time) = (1 << 20, Some(SECOND / 10));
     });
-    script.wait(3 * SECOND);
+    script.config().bytes_in_flight_max = 64 << 20;
+    script.hosts().into_iter().for_each(|host| script.restart(host));
+    script.wait(5 * SECOND);
     for host in script.hosts() {
         script.call(host, |node, _| node.delegate_long_work(LongWorkSettings::default()));
     }
