@@ -1,4 +1,4 @@
-//! `completions` and `man`, which need no cluster.
+//! `completions`, `man` and the checks of arguments, which need no cluster.
 
 use std::process::{Command, Output};
 
@@ -65,4 +65,10 @@ fn find_warns_of_a_bound_that_only_resembles_a_number() {
             "{bound}"
         );
     }
+}
+
+#[test]
+fn find_refuses_a_limit_of_zero() {
+    let output = dynamo(&["--config", "absent.toml", "find", "b", "i", "--limit", "0"]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("invalid value '0' for '--limit"));
 }

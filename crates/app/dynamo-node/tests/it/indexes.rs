@@ -177,7 +177,6 @@ fn a_restore_recreates_the_indexes_that_the_command_made() {
     dynamo(&source, ["backup", backup.to_str().unwrap()]);
     dynamo(&target, ["restore", backup.to_str().unwrap()]);
     assert_eq!(find(target.http(1), "b", "", json!({"equal": [1]})), "k");
-    assert!(try_dynamo(&target, ["find", "b", "i", "--limit", "0"]).is_err());
     dynamo(&target, ["index", "drop", "b", "i"]);
     assert!(try_dynamo(&target, ["find", "b", "i", "1"]).is_err());
 }
