@@ -113,7 +113,9 @@ test("a page is filled from short responses", async () => {
 
 test("the wait for an index ends with its signal, and no failure denies the creation", async () => {
   const bucket = (check: (request: Seen) => unknown) =>
-    mockClient("a", (it) => (it.method === "PUT" ? success(200, { indexes: [] }) : check(it))).bucket("b", text);
+    mockClient("a", (it) =>
+      it.method === "PUT" || it.isProbe ? success(200, { indexes: [] }) : check(it),
+    ).bucket("b", text);
   const forbidden = bucket(() => problem(403, "forbidden"));
   await rejects(forbidden.createIndex("i", ["n"]), { name: "DynamoError" });
   const abandon = new AbortController();
