@@ -1,6 +1,7 @@
 //! The fields of an index.
 
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use thiserror::Error;
@@ -20,7 +21,7 @@ const EACH: &str = "[]";
 
 /// The fields of an index, in the order in which they sort.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Definition(pub(crate) Vec<Field>);
+pub struct Definition(pub(crate) Arc<[Field]>);
 
 /// A checked path such as `address.city` or `tags[]`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -70,7 +71,7 @@ impl Definition {
             }
             fields.push(field);
         }
-        if fields.is_empty() { Err(DefinitionError::Count) } else { Ok(Self(fields)) }
+        if fields.is_empty() { Err(DefinitionError::Count) } else { Ok(Self(fields.into())) }
     }
 
     /// The paths, as they were given.

@@ -1,13 +1,14 @@
 //! Finds the terms of a value.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::cell::LazyCell;
+use core::slice;
 
 use thiserror::Error;
 
 use crate::definition::Field;
-use crate::json::{BYTE_ORDER_MARK, Json, Wanted, find};
+use crate::json::{BYTE_ORDER_MARK, Json, find};
 use crate::{Definition, FIELDS_MAX, STRING_BYTES_MAX};
 
 /// The size of an indexed value. It bounds the time for which one value can occupy a node.
@@ -44,8 +45,11 @@ pub enum TooLarge {
     Rows(usize),
 }
 
-/// The encoded scalars of each field that the value has, sorted and distinct. Only an array has several.
-type Found<'a> = BTreeMap<&'a Field, Result<Vec<Vec<u8>>, TooLarge>>;
+/// The encoded scalars in each field of an index. Only an array has several, and if the value lacks one field, all have none.
+type Scalars<'a> = [&'a [Vec<u8>]; FIELDS_MAX];
+
+/// Pads an index with fewer than [`FIELDS_MAX`] fields. It adds no byte to a term.
+const UNUSED_FIELD: &[Vec<u8>] = &[Vec::new()];
 
 /// The terms of a value in each of these indexes. All indexes share one pass over the value.
 ///
@@ -53,19 +57,27 @@ type Found<'a> = BTreeMap<&'a Field, Result<Vec<Vec<u8>>, TooLarge>>;
 /// index if one of the fields is missing or is not a [`Scalar`](crate::Scalar). A field that ends in `[]` must be an array, and
 /// gives a term for each distinct element that is a scalar.
 pub fn terms<'a>(
-    definitions: impl IntoIterator<Item = &'a Definition>,
+    definitions: impl IntoIterator<Item = &'a Definition, IntoIter: Clone>,
     value: &[u8],
 ) -> Vec<Result<BTreeSet<Term>, TooLarge>> {
-    for_each_index(definitions, value, |fields| Ok(combine(fields)))
+    for_each_index(definitions, value, |_, it| {
+        Ok(combine(it).map(|parts| parts.concat()).collect())
+    })
 }
 
-/// Like [`terms`], for the value of an object. Each of its terms makes a row with the object's key.
-pub fn terms_of_object<'a>(
-    definitions: impl IntoIterator<Item = &'a Definition>,
+/// The sorted rows of an object's value in each of these indexes. A row is one of the [`terms`], followed by the key.
+///
+/// `make` gets the number of the index and the parts of a row, so that the caller allocates each row only once.
+pub fn rows_of_object<'a, Row>(
+    definitions: impl IntoIterator<Item = &'a Definition, IntoIter: Clone>,
     key: &[u8],
     value: &[u8],
-) -> Vec<Result<BTreeSet<Term>, TooLarge>> {
-    for_each_index(definitions, value, |fields| check_rows(key, fields).map(|()| combine(fields)))
+    make: impl Fn(usize, &[&[u8]]) -> Row,
+) -> Vec<Result<Vec<Row>, TooLarge>> {
+    for_each_index(definitions, value, |index, scalars| {
+        check_rows(key, scalars)?;
+        Ok(combine(scalars).map(|[a, b, c]| make(index, &[a, b, c, key])).collect())
+    })
 }
 
 /// Checks that each of these indexes can hold an object's value. This parses the value, so try [`surely_fits`] first.
@@ -73,11 +85,11 @@ pub fn terms_of_object<'a>(
 /// # Errors
 /// Reports the first limit that the value exceeds.
 pub fn check_size<'a>(
-    definitions: impl IntoIterator<Item = &'a Definition>,
+    definitions: impl IntoIterator<Item = &'a Definition, IntoIter: Clone>,
     key: &[u8],
     value: &[u8],
 ) -> Result<(), TooLarge> {
-    for_each_index(definitions, value, |fields| check_rows(key, fields)).into_iter().collect()
+    for_each_index(definitions, value, |_, scalars| check_rows(key, scalars)).into_iter().collect()
 }
 
 /// Whether a value passes [`check_size`] whatever its structure. Most values do, and this takes a few microseconds
@@ -126,75 +138,68 @@ fn elements_at_most(value: &[u8]) -> usize {
     value.iter().filter(|it| **it == b',').count() + 1
 }
 
-/// Passes the scalars of each index's fields to a function. If the value lacks one of them, all have none.
+/// Passes the scalars of each index to a function, with the index's number.
 fn for_each_index<'a, T>(
-    definitions: impl IntoIterator<Item = &'a Definition>,
+    definitions: impl IntoIterator<Item = &'a Definition, IntoIter: Clone>,
     value: &[u8],
-    take: impl Fn(&[&[Vec<u8>]]) -> Result<T, TooLarge>,
+    take: impl Fn(usize, Scalars<'_>) -> Result<T, TooLarge>,
 ) -> Vec<Result<T, TooLarge>> {
-    let definitions = Vec::from_iter(definitions);
-    let (text, mut found) = (value.strip_prefix(BYTE_ORDER_MARK).unwrap_or(value), Found::new());
-    if !definitions.is_empty() && begins_like_object(value) {
+    let (definitions, mut found) = (definitions.into_iter(), Vec::new());
+    if definitions.clone().next().is_some() && begins_like_object(value) {
         if value.len() > VALUE_BYTES_MAX {
-            return definitions.iter().map(|_| Err(TooLarge::Value(value.len()))).collect();
+            return definitions.map(|_| Err(TooLarge::Value(value.len()))).collect();
         }
-        let fields = definitions.iter().flat_map(|it| &it.0).collect();
-        found = search(text, fields).unwrap_or_default();
+        let text = value.strip_prefix(BYTE_ORDER_MARK).unwrap_or(value);
+        let paths = find(text, definitions.clone().flat_map(|it| &*it.0)).into_iter().flatten();
+        found.extend(paths.filter_map(|(field, part)| Some((field, Encoded::new(field, part)?))));
     }
-    let of = |Definition(fields): &Definition| {
-        if !fields.iter().all(|field| found.contains_key(field)) {
-            return take(&[&[]]);
+    let scalars_of = |Definition(fields): &Definition| {
+        let (mut scalars, mut outcome) = ([UNUSED_FIELD; FIELDS_MAX], Ok(()));
+        for (field, scalars) in fields.iter().zip(&mut scalars) {
+            match found.iter().find(|it| it.0 == field).map(|it| &it.1) {
+                Some(Encoded::Scalar(one)) => *scalars = slice::from_ref(one),
+                Some(Encoded::Array(elements)) => *scalars = elements,
+                Some(Encoded::LongArray) => outcome = Err(TooLarge::Array),
+                None => return Ok([&[][..]; FIELDS_MAX]),
+            }
         }
-        let scalars = fields.iter().map(|field| found[field].as_deref().map_err(|error| *error));
-        take(&scalars.collect::<Result<Vec<_>, _>>()?)
+        outcome.map(|()| scalars)
     };
-    definitions.into_iter().map(of).collect()
+    definitions.enumerate().map(|(number, it)| take(number, scalars_of(it)?)).collect()
 }
 
-/// The scalars of those of these fields that the object has.
-fn search<'a>(object: &[u8], mut fields: Vec<&'a Field>) -> Option<Found<'a>> {
-    fields.sort_unstable_by(|one, other| one.names().cmp(other.names()).then(one.cmp(other)));
-    fields.dedup();
-    let mut paths =
-        Vec::from_iter(fields.iter().map(|it| Wanted { names: it.names().collect(), found: None }));
-    find(object, &mut paths)?;
-    let found = fields.iter().zip(paths);
-    Some(found.filter_map(|(field, path)| Some((*field, scalars(field, path.found?)?))).collect())
+/// What a value has in one field. Indexes that share the field share this work.
+enum Encoded {
+    Scalar(Vec<u8>),
+    /// Sorted and distinct.
+    Array(Vec<Vec<u8>>),
+    LongArray,
 }
 
-fn scalars(field: &Field, part: Json<'_>) -> Option<Result<Vec<Vec<u8>>, TooLarge>> {
-    let encoded = |json: Json<'_>| {
-        let mut bytes = Vec::new();
-        json.scalar()?.encode(&mut bytes);
-        Some(bytes)
-    };
-    if !field.is_array() {
-        return Some(Ok(Vec::from([encoded(part)?])));
+impl Encoded {
+    fn new(field: &Field, part: Json<'_>) -> Option<Self> {
+        if !field.is_array() {
+            return part.encoded().map(Self::Scalar);
+        }
+        let elements = part.elements(ELEMENTS_MAX + 1)?;
+        if elements.len() > ELEMENTS_MAX {
+            return Some(Self::LongArray);
+        }
+        let mut scalars = Vec::from_iter(elements.into_iter().filter_map(Json::encoded));
+        scalars.sort_unstable();
+        scalars.dedup();
+        Some(Self::Array(scalars))
     }
-    let elements = part.elements(ELEMENTS_MAX + 1)?;
-    if elements.len() > ELEMENTS_MAX {
-        return Some(Err(TooLarge::Array));
-    }
-    let mut scalars = Vec::from_iter(elements.into_iter().filter_map(encoded));
-    scalars.sort_unstable();
-    scalars.dedup();
-    Some(Ok(scalars))
 }
 
 /// Adds up the bytes of the rows without making them.
-fn check_rows(key: &[u8], fields: &[&[Vec<u8>]]) -> Result<(), TooLarge> {
-    let rows: usize = fields.iter().map(|scalars| scalars.len()).product();
-    let bytes_of = |scalars: &&[Vec<u8>]| {
-        scalars.iter().map(Vec::len).sum::<usize>() * rows.checked_div(scalars.len()).unwrap_or(0)
-    };
-    let bytes = rows * key.len() + fields.iter().map(bytes_of).sum::<usize>();
+fn check_rows(key: &[u8], scalars: Scalars<'_>) -> Result<(), TooLarge> {
+    let bytes = combine(scalars).map(|[a, b, c]| a.len() + b.len() + c.len() + key.len()).sum();
     if bytes <= ROWS_BYTES_MAX { Ok(()) } else { Err(TooLarge::Rows(bytes)) }
 }
 
-fn combine(fields: &[&[Vec<u8>]]) -> BTreeSet<Term> {
-    let extend = |terms: Vec<Term>, scalars: &&[Vec<u8>]| {
-        let pairs = terms.iter().flat_map(|start| scalars.iter().map(move |it| [&start[..], it]));
-        pairs.map(|parts| parts.concat()).collect()
-    };
-    fields.iter().fold(Vec::from([Term::new()]), extend).into_iter().collect()
+/// The parts of each term, in the order of the terms.
+fn combine([first, second, third]: Scalars<'_>) -> impl Iterator<Item = [&[u8]; FIELDS_MAX]> {
+    let pairs = first.iter().flat_map(move |a| second.iter().map(move |b| (a, b)));
+    pairs.flat_map(move |(a, b)| third.iter().map(move |c| [&a[..], b, c]))
 }

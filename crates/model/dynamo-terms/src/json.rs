@@ -15,7 +15,9 @@ use hifijson::str::{Lex as _, LexWrite as _};
 use hifijson::token::Lex as _;
 use hifijson::{Read as _, SliceLexer};
 
-use crate::{Number, STRING_BYTES_MAX, Scalar};
+use crate::definition::Field;
+use crate::scalar::encode_string;
+use crate::{DEPTH_MAX, Number, STRING_BYTES_MAX, Scalar};
 
 pub(crate) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
@@ -47,11 +49,21 @@ impl<'a> Json<'a> {
         match self.0 {
             "true" => Some(true.into()),
             "false" => Some(false.into()),
-            text if text.starts_with('"') => self
-                .string()
-                .map(|it| Scalar::String(it[..it.len().min(STRING_BYTES_MAX)].to_vec())),
+            text if text.starts_with('"') => {
+                Some(Scalar::String(shortened(&self.string()?).into()))
+            }
             other => Number::from_json(other).map(Scalar::Number),
         }
+    }
+
+    /// The encoding of the [`scalar`](Self::scalar), without its copy of a string.
+    pub(crate) fn encoded(self) -> Option<Vec<u8>> {
+        let mut bytes = Vec::new();
+        match self.string() {
+            Some(string) => encode_string(shortened(&string), &mut bytes),
+            None => self.scalar()?.encode(&mut bytes),
+        }
+        Some(bytes)
     }
 
     /// Takes one value from the very start of `rest`.
@@ -77,31 +89,48 @@ impl<'a> Json<'a> {
     }
 }
 
-/// A path of member names, and the value at its end. If a name is repeated, the last member counts, as in JavaScript
-/// and Python.
-pub(crate) struct Wanted<'a> {
-    pub(crate) names: Vec<&'a str>,
-    pub(crate) found: Option<Json<'a>>,
+fn shortened(string: &[u8]) -> &[u8] {
+    &string[..string.len().min(STRING_BYTES_MAX)]
 }
 
-/// Finds the values at these paths, which must be sorted. `None` unless the text is valid JSON.
-pub(crate) fn find<'a>(text: &'a [u8], paths: &mut [Wanted<'a>]) -> Option<()> {
+/// A field, and the value at the end of its path.
+struct Wanted<'field, 'text> {
+    /// Padded with empty names, which no path has. So a path sorts before those that it leads to.
+    names: [&'field str; DEPTH_MAX + 1],
+    field: &'field Field,
+    found: Option<Json<'text>>,
+}
+
+/// The values of those of these fields that the text has. `None` unless the text is valid JSON. If a name is repeated,
+/// the last member counts, as in JavaScript and Python.
+pub(crate) fn find<'field, 'text>(
+    text: &'text [u8],
+    fields: impl Iterator<Item = &'field Field>,
+) -> Option<impl Iterator<Item = (&'field Field, Json<'text>)>> {
+    let mut paths = Vec::from_iter(fields.map(|field| {
+        let mut names = [""; _];
+        names.iter_mut().zip(field.names()).for_each(|(place, name)| *place = name);
+        Wanted { names, field, found: None }
+    }));
+    paths.sort_unstable_by_key(|it| (it.names, it.field));
+    paths.dedup_by_key(|it| it.field);
     let text = str::from_utf8(text).ok()?;
     let mut lexer = SliceLexer::new(text.as_bytes());
-    visit(text, &mut lexer, paths, 0)?;
-    lexer.ws_peek().is_none().then_some(())
+    visit(text, &mut lexer, &mut paths, 0)?;
+    let found = paths.into_iter().filter_map(|it| Some((it.field, it.found?)));
+    lexer.ws_peek().is_none().then_some(found)
 }
 
 /// Passes over the value to which the first `depth` names of all these paths lead.
 fn visit<'a>(
     text: &'a str,
     lexer: &mut SliceLexer<'a>,
-    paths: &mut [Wanted<'a>],
+    paths: &mut [Wanted<'_, 'a>],
     depth: usize,
 ) -> Option<()> {
     let offset = |lexer: &SliceLexer<'_>| text.len() - lexer.as_slice().len();
     let (is_object, start) = (lexer.ws_peek()? == b'{', offset(lexer));
-    let (here, deeper) = paths.split_at_mut(paths.partition_point(|it| it.names.len() == depth));
+    let (here, deeper) = paths.split_at_mut(paths.partition_point(|it| it.names[depth].is_empty()));
     deeper.iter_mut().for_each(|path| path.found = None);
     if deeper.is_empty() || !is_object {
         skip_value(lexer)?;
@@ -115,7 +144,7 @@ fn visit<'a>(
                 Json(&text[first - 1..offset(lexer)]).string()?
             };
             lexer.expect(SliceLexer::ws_peek, b':')?;
-            let is_named = |path: &Wanted<'_>| path.names[depth].as_bytes() == &*name;
+            let is_named = |path: &Wanted<'_, '_>| path.names[depth].as_bytes() == &*name;
             if let Some(at) = deeper.iter().position(is_named) {
                 let count = deeper[at..].iter().take_while(|path| is_named(path)).count();
                 visit(text, lexer, &mut deeper[at..at + count], depth + 1)?;
@@ -142,7 +171,13 @@ fn skip_string(lexer: &mut SliceLexer<'_>) -> Option<bool> {
         return Some(true);
     }
     *lexer = SliceLexer::new(&text[text.len() - rest.len() - 1..]);
-    lexer.str_ignore().ok().map(|()| false)
+    skip_escaped(lexer).map(|()| false)
+}
+
+/// Kept out of line, so that [`skip_string`] is small enough to be inlined.
+#[inline(never)]
+fn skip_escaped(lexer: &mut SliceLexer<'_>) -> Option<()> {
+    lexer.str_ignore().ok()
 }
 
 /// The number of bytes before the first quote, backslash or control character. It examines eight at a time.
@@ -179,7 +214,17 @@ fn unescape(lexer: &mut SliceLexer<'_>, bytes: &mut Vec<u8>) -> Result<(), hifij
 }
 
 /// Passes over one value. `None` unless it is valid.
+#[inline]
 fn skip_value(lexer: &mut SliceLexer<'_>) -> Option<()> {
+    match lexer.ws_peek()? {
+        b'[' | b'{' => skip_nested(lexer),
+        b'"' => skip_string(lexer.discarded()).map(drop),
+        scalar => hifijson::ignore::parse(scalar, lexer).ok(),
+    }
+}
+
+/// Passes over an array or an object, at any depth without recursion.
+fn skip_nested(lexer: &mut SliceLexer<'_>) -> Option<()> {
     // The closing brackets that are due. There are fewer than the text has bytes.
     let mut due = Vec::new();
     loop {
@@ -196,8 +241,7 @@ fn skip_value(lexer: &mut SliceLexer<'_>) -> Option<()> {
                     continue;
                 }
             }
-            b'"' => _ = skip_string(lexer.discarded())?,
-            scalar => hifijson::ignore::parse(scalar, lexer).ok()?,
+            _ => skip_value(lexer)?,
         }
         loop {
             let Some(&end) = due.last() else { return Some(()) };

@@ -40,7 +40,7 @@ mod verifier;
 pub use definition::{DEPTH_MAX, Definition, DefinitionError, FIELD_BYTES_MAX, FIELDS_MAX};
 pub use extraction::{
     ELEMENTS_MAX, ROWS_BYTES_MAX, Term, TooLarge, VALUE_BYTES_MAX, check_size, parsed_bytes,
-    rows_at_most, surely_fits, terms, terms_of_object,
+    rows_at_most, rows_of_object, surely_fits, terms,
 };
 pub use indexes::{INDEXES_MAX, IndexError, Indexes, NAME_BYTES_MAX, check_name};
 pub use number::Number;

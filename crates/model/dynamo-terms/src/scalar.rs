@@ -55,14 +55,10 @@ impl Scalar {
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        out.push(self.tag());
         match self {
-            Self::Boolean(value) => out.push(u8::from(*value)),
-            Self::Number(number) => out.extend(number.encode()),
-            Self::String(bytes) => {
-                escape(bytes, out);
-                out.extend([0, END]);
-            }
+            Self::Boolean(value) => out.extend([BOOLEAN, u8::from(*value)]),
+            Self::Number(number) => out.extend([NUMBER].into_iter().chain(number.encode())),
+            Self::String(bytes) => encode_string(bytes, out),
         }
     }
 
@@ -77,6 +73,13 @@ impl Scalar {
             _ => None,
         }
     }
+}
+
+pub(crate) fn encode_string(string: &[u8], out: &mut Vec<u8>) {
+    out.reserve(string.len() + 3);
+    out.push(STRING);
+    escape(string, out);
+    out.extend([0, END]);
 }
 
 pub(crate) fn escape(string: &[u8], out: &mut Vec<u8>) {

@@ -11,7 +11,7 @@ use dynamo_messages::PeerMessage;
 use dynamo_messages::index::{IndexScan, IndexScanReply, RowRange};
 use dynamo_messages::range::Order;
 use dynamo_replica::IndexId;
-use dynamo_terms::{Definition, terms_of_object};
+use dynamo_terms::{Definition, rows_of_object};
 use dynamo_types::limits::LIST_LIMIT_MAX;
 use dynamo_types::{Key, NodeId, PartitionId, Position, RequestId};
 use dynamo_versioning::{BodyDigest, Content, Dot, Hlc, Sibling};
@@ -39,9 +39,9 @@ impl RecentRows {
         let name = (Position::of_object(version.name()), dot, hlc, request, digest, hash);
         let at = self.0.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
             let key = version.name().key.as_bytes();
-            let terms = terms_of_object([fields], key, bytes).into_iter().flatten().flatten();
+            let rows = rows_of_object([fields], key, bytes, |_, row| Bytes::from(row.concat()));
             self.0.truncate(RECENT_MAX - 1);
-            self.0.push_front((name, terms.map(|term| [&term[..], key].concat().into()).collect()));
+            self.0.push_front((name, rows.into_iter().flatten().flatten().collect()));
             0
         });
         &self.0[at].1

@@ -7,7 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use dynamo_terms::terms_of_object;
+use dynamo_terms::rows_of_object;
 use dynamo_types::{ObjectName, PartitionId, Position};
 
 use super::mark;
@@ -97,17 +97,17 @@ impl Replica {
         let value = stored.as_ref().and_then(|it| values_of(it.record.siblings()).next());
         let Some(value) = value.filter(|value| value.len() <= *unparsed) else { return Vec::new() };
         *unparsed -= value.len();
-        let found = terms_of_object(
+        let found = rows_of_object(
             complete.iter().map(|(_, (fields, _))| *fields),
             name.key.as_bytes(),
             value,
+            |index, row| complete[index].0.row_key(row),
         );
         // Each pass looks up another element of an array, so that it finds a damaged block of any rows.
         let choice = (self.index.check.turn.wrapping_mul(GOLDEN_RATIO) >> 32) as usize;
-        let rows = complete.into_iter().zip(found).filter_map(|((id, (_, generation)), terms)| {
-            let terms = terms.ok()?;
-            let term = terms.iter().nth(choice.checked_rem(terms.len())?)?;
-            let key = id.row_key(&[term, name.key.as_bytes()]);
+        let rows = complete.into_iter().zip(found).filter_map(|((id, (_, generation)), rows)| {
+            let mut rows = rows.ok()?;
+            let key = rows.swap_remove(choice.checked_rem(rows.len())?);
             Some((Source::Terms(id.clone(), generation), key))
         });
         rows.collect()

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use dynamo_datatypes::{Command, Interpreter};
-use dynamo_terms::{Definition, parsed_bytes, rows_at_most, terms_of_object};
+use dynamo_terms::{Definition, TooLarge, parsed_bytes, rows_at_most, rows_of_object};
 use dynamo_types::planted::{PlantedBug, planted};
 use dynamo_types::{Instant, Key, Now};
 use dynamo_versioning::{Content, Record, Sibling};
@@ -35,8 +35,8 @@ const TASK_STEPS_MAX: usize = 1 << 20;
 /// The values of a task are compared with each other.
 const TASK_JOBS_MAX: usize = 64;
 
-/// The sorted row keys of one value in each index of its bucket; `None` if the value is too large for that index.
-type Rows = Vec<Option<Vec<Bytes>>>;
+/// The sorted row keys of one value in each index of its bucket.
+type Rows = Vec<Result<Vec<Bytes>, TooLarge>>;
 
 /// The values of one turn, with their rows. The worker makes all of them; otherwise they are made when needed.
 #[derive(Debug)]
@@ -60,29 +60,24 @@ impl Parsed {
     fn parse(&mut self, number: usize) {
         let ((value, rows), key) = (&mut self.values[number], self.key.as_bytes());
         rows.get_or_insert_with(|| {
-            let terms = terms_of_object(self.indexes.iter().map(|it| &it.1), key, value);
-            let rows = self.indexes.iter().zip(terms).map(|((id, _), terms)| {
-                Some(terms.ok()?.iter().map(|term| id.row_key(&[term, key])).collect())
-            });
-            rows.collect()
+            let definitions = self.indexes.iter().map(|it| &it.1);
+            rows_of_object(definitions, key, value, |index, row| self.indexes[index].0.row_key(row))
         });
     }
 
-    /// The sorted rows of these values in one index.
-    fn rows(&mut self, values: &[usize], index: usize) -> Vec<Bytes> {
-        let mut all = Vec::new();
-        for &number in values {
-            self.parse(number);
-            all.extend(self.in_index(number, index).into_iter().flatten().cloned());
-        }
+    /// The sorted rows of these parsed values in one index.
+    fn rows(&self, values: &[usize], index: usize) -> Vec<&Bytes> {
+        let mut all =
+            Vec::from_iter(values.iter().filter_map(|it| self.in_index(*it, index)).flatten());
         // This sort merges the sorted runs.
         all.sort();
         all.dedup();
         all
     }
 
+    /// `None` if the value is too large for the index.
     fn in_index(&self, number: usize, index: usize) -> Option<&Vec<Bytes>> {
-        self.values[number].1.as_ref()?[index].as_ref()
+        self.values[number].1.as_ref().expect("the value is parsed")[index].as_ref().ok()
     }
 }
 
@@ -122,7 +117,8 @@ impl Replica {
         let definitions = || self.index.secondaries.maintained(&key.name.bucket).map(|it| it.1);
         let steps = |value: &Bytes| parsing_steps(value) + row_steps(definitions(), value);
         let waiter = Waiter::Slot(key.clone());
-        let trial = self.schedule.trial(now, self.schedule.has_woken().then(|| waiter.clone()));
+        let woken = self.schedule.has_woken().then(|| waiter.clone());
+        let trial = self.schedule.trial_of(now, woken, true);
         let (mut spent, mut jobs) = (values_of(held.siblings()).map(steps).sum::<usize>(), 0);
         for job in queue {
             let with_job = spent + values_in(job).map(steps).sum::<usize>();
@@ -183,9 +179,10 @@ impl Replica {
             indexed_values(record, now).into_iter().map(|value| parsed.add(value)).collect()
         };
         let (old, new) = (numbers(before), numbers(after));
-        let left = Vec::from_iter(old.iter().copied().filter(|value| !new.contains(value)));
         let (mut survivors, arrived): (Vec<_>, Vec<_>) =
             new.iter().partition(|it| old.contains(it));
+        let mut left = old;
+        left.retain(|value| !new.contains(value));
         if planted(PlantedBug::IndexIgnoresSurvivors) {
             survivors.clear();
         }
@@ -193,16 +190,17 @@ impl Replica {
         for index in 0..parsed.indexes.len() {
             let is_built = is_reindexed && self.index.is_page_for(&parsed.indexes[index].0);
             let added = if is_built { &new } else { &arrived };
-            let (mut lost, mut gained) = (parsed.rows(&left, index), parsed.rows(added, index));
+            left.iter().chain(added).for_each(|value| parsed.parse(*value));
             too_large
                 .extend(added.iter().copied().filter(|it| parsed.in_index(*it, index).is_none()));
-            let lacks = |rows: &[Bytes], row: &Bytes| rows.binary_search(row).is_err();
-            let staying = Vec::from_iter(lost.extract_if(.., |row| !lacks(&gained, row)));
+            let (had, has) = (parsed.rows(&left, index), parsed.rows(added, index));
+            let mut lost = without(&had, &has);
             // A term that stays has its row already, or gets it when the build reaches this key.
-            gained.retain(|row| is_built || lacks(&staying, row));
+            let gained = without(&has, if is_built { &[] } else { &had });
             if !lost.is_empty() {
+                survivors.iter().for_each(|value| parsed.parse(*value));
                 let surviving = parsed.rows(&survivors, index);
-                lost.retain(|row| lacks(&surviving, row));
+                lost.retain(|row| surviving.binary_search(&row).is_err());
             }
             bytes += lost.iter().chain(&gained).map(Bytes::len).sum::<usize>();
             rows += lost.len() + gained.len();
@@ -218,6 +216,11 @@ impl Replica {
         counters.values_not_indexed += too_large.len() as u64;
         (bytes, rows * ROW_STEPS)
     }
+}
+
+/// The rows that the sorted `others` lack.
+fn without(rows: &[&Bytes], others: &[&Bytes]) -> Vec<Bytes> {
+    rows.iter().filter(|row| others.binary_search(row).is_err()).map(|&row| row.clone()).collect()
 }
 
 pub(super) fn parsing_steps(value: &[u8]) -> usize {
