@@ -75,6 +75,9 @@ impl SizeChecks<'_> {
     /// Refuses a write that has waited too long. A late start could end with an unknown outcome.
     pub(crate) fn operation_timeout(&mut self, id: OperationId) {
         if let Some(write) = self.state.waiting.end(&mut self.base.operations, id) {
+            if write.request.name.bucket.is_linearizable() {
+                self.base.replica.cancel_size_check(id);
+            }
             self.base.counters.requests_refused_overload += 1;
             self.base.answer(write.origin, Reply::Failed(OVERLOADED));
         }

@@ -4,8 +4,10 @@
 //! suffice, the request waits: for the next turn if this one was used up, and else for the shell's worker.
 //! The worker has one task at a time, which also bounds the memory of all long work.
 //!
-//! The schedule also stands still while the disk has too many rows of secondary indexes to write. A small write can
-//! change thousands of rows, and all later stores would queue behind them.
+//! Requests that make rows of secondary indexes also wait while the disk has too many such rows to write. A small
+//! write can change thousands of rows, and all later stores would queue behind them.
+
+mod lanes;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
@@ -15,6 +17,7 @@ use dynamo_datatypes::{Budget, Outcome};
 use dynamo_messages::OperationId;
 use dynamo_types::{Instant, PartitionId};
 
+use self::lanes::Lanes;
 use super::slots::SlotKey;
 use super::task::Task;
 use crate::long_work::LongWorkSettings;
@@ -24,7 +27,7 @@ const WOKEN_PER_TURN_MAX: usize = 32;
 /// The shortest wait for a next turn. Meanwhile the shell serves its sockets.
 const REST_MIN: Duration = Duration::from_millis(1);
 
-/// The schedule waits for the disk once the unstored index rows have taken the steps of this many turns. By default,
+/// Indexing waits for the disk once the unstored index rows have taken the steps of this many turns. By default,
 /// that is about 13,000 rows, which the disk's thread writes in about 50 ms.
 const UNSTORED_TURNS_MAX: usize = 4;
 
@@ -54,6 +57,7 @@ pub struct Trial {
     pub is_full: bool,
     /// Whether the shell has a worker. If not, the result counts whatever the budget says.
     may_overflow: bool,
+    makes_rows: bool,
     steps: usize,
 }
 
@@ -89,18 +93,21 @@ pub(crate) struct Schedule {
     turn: Instant,
     spent: usize,
     woken_in_turn: usize,
-    /// The steps of the index rows in the stores that have not ended.
+    /// The steps of the index rows in the stores that have not ended. Free requests do not count: they never wait,
+    /// so they could starve the others.
     unstored_steps: usize,
     worker: Worker,
     /// The task that the shell has yet to poll.
     unpolled: Option<Box<Task>>,
-    for_worker: VecDeque<Waiter>,
-    for_next_turn: VecDeque<Waiter>,
+    for_worker: Lanes,
+    for_next_turn: Lanes,
     /// The slots that need a dot of the partition whose next one the worker has.
     for_dot: VecDeque<Waiter>,
     /// Those that were woken and have not run yet. Their next trial is a full one.
     woken: BTreeSet<Waiter>,
-    /// The same for `for_dot`. The worker waits for them, or long updates could starve them.
+    /// Those of them that make index rows. Each counts as a full request on its way to the disk.
+    woken_for_rows: BTreeSet<Waiter>,
+    /// The same as `woken` for `for_dot`. The worker waits for them, or long updates could starve them.
     released: BTreeSet<Waiter>,
 }
 
@@ -111,15 +118,28 @@ impl Schedule {
 
     /// The budget for a request's commands. Only a request that has waited needs to name itself.
     pub(crate) fn trial(&mut self, now: Instant, waiter: Option<Waiter>) -> Trial {
+        self.trial_of(now, waiter, false)
+    }
+
+    /// Like [`trial`](Self::trial), for a request that may make index rows.
+    pub(crate) fn trial_of(
+        &mut self,
+        now: Instant,
+        waiter: Option<Waiter>,
+        makes_rows: bool,
+    ) -> Trial {
         self.note_time(now);
         let Some(settings) = &self.settings else {
             let budget = Budget::default();
-            return Trial { budget, is_full: true, may_overflow: false, steps: usize::MAX };
+            let steps = usize::MAX;
+            return Trial { budget, is_full: true, may_overflow: false, makes_rows, steps };
         };
-        let is_full = self.for_next_turn.is_empty() && self.has_room() && !self.awaits_disk()
+        let takes_rows = self.turn_takes_rows();
+        let is_first = !self.for_next_turn.has_ready(takes_rows) && (takes_rows || !makes_rows);
+        let is_full = is_first && self.has_room()
             || waiter.is_some_and(|waiter| self.woken.contains(&waiter));
         let steps = if is_full { settings.request_steps } else { settings.free_steps };
-        Trial { budget: Budget::trial(steps), is_full, may_overflow: true, steps }
+        Trial { budget: Budget::trial(steps), is_full, may_overflow: true, makes_rows, steps }
     }
 
     /// Whether some request was woken, and has not run yet.
@@ -137,9 +157,12 @@ impl Schedule {
         self.spent = self.spent.saturating_add(steps);
     }
 
-    /// Counts the steps of a store's index rows until [`rows_stored`](Self::rows_stored) gets them.
-    pub(super) fn storing_rows(&mut self, steps: usize) {
-        self.unstored_steps += steps;
+    /// Counts the steps of a store's index rows. Pass the result to [`rows_stored`](Self::rows_stored).
+    pub(super) fn storing_rows(&mut self, steps: usize) -> usize {
+        let is_free = self.settings.as_ref().is_none_or(|it| steps <= it.free_steps);
+        let counted = if is_free { 0 } else { steps };
+        self.unstored_steps += counted;
+        counted
     }
 
     pub(super) fn rows_stored(&mut self, steps: usize) {
@@ -150,15 +173,18 @@ impl Schedule {
     pub(crate) fn overflow(&mut self, trial: &Trial, waiter: Waiter) -> Overflow {
         let is_its_turn = match &self.worker {
             Worker::Idle => {
-                self.for_worker.is_empty() && self.for_dot.is_empty() && self.released.is_empty()
+                // Requests that wait for the disk hold back only those that make rows too.
+                !self.for_worker.has_ready(trial.makes_rows || self.disk_takes_rows())
+                    && self.for_dot.is_empty()
+                    && self.released.is_empty()
             }
             Worker::Promised(promised) => *promised == waiter,
             Worker::Busy(..) | Worker::Done(..) => false,
         };
         match (trial.is_full, is_its_turn) {
             (true, true) => return Overflow::Delegates,
-            (true, false) => self.for_worker.push_back(waiter),
-            (false, _) => self.for_next_turn.push_back(waiter),
+            (true, false) => self.for_worker.push(waiter, trial.makes_rows),
+            (false, _) => self.for_next_turn.push(waiter, trial.makes_rows),
         }
         Overflow::Waits
     }
@@ -209,8 +235,15 @@ impl Schedule {
         *taken == partition && owner != key
     }
 
+    /// Lets a slot of an indexed bucket wait.
     pub(super) fn wait_for_next_turn(&mut self, key: SlotKey) {
-        self.for_next_turn.push_back(Waiter::Slot(key));
+        self.for_next_turn.push(Waiter::Slot(key), true);
+    }
+
+    /// Removes an operation that has timed out. Behind a hung disk, such operations would otherwise pile up.
+    pub(super) fn cancel(&mut self, id: OperationId) {
+        self.for_next_turn.cancel(id);
+        self.for_worker.cancel(id);
     }
 
     pub(super) fn wait_for_dot(&mut self, key: SlotKey) {
@@ -224,6 +257,7 @@ impl Schedule {
         }
         let waiter = waiter();
         self.woken.remove(&waiter);
+        self.woken_for_rows.remove(&waiter);
         self.released.remove(&waiter);
         if matches!(&self.worker, Worker::Promised(it) | Worker::Done(it, ..) if *it == waiter) {
             self.worker = Worker::Idle;
@@ -238,22 +272,22 @@ impl Schedule {
             self.released.insert(waiter.clone());
             return Some(waiter);
         }
-        if self.awaits_disk() {
-            return None;
-        }
         // Every turn wakes one, however much the free requests have spent.
         if self.woken_in_turn > 0 && !self.has_room() || self.woken_in_turn == WOKEN_PER_TURN_MAX {
             return None;
         }
-        let waiter = if is_idle
+        let (waiter, makes_rows) = if is_idle
             && self.released.is_empty()
-            && let Some(waiter) = self.for_worker.pop_front()
+            && let Some(next) = self.for_worker.pop(self.disk_takes_rows())
         {
-            self.worker = Worker::Promised(waiter.clone());
-            waiter
+            self.worker = Worker::Promised(next.0.clone());
+            next
         } else {
-            self.for_next_turn.pop_front()?
+            self.for_next_turn.pop(self.turn_takes_rows())?
         };
+        if makes_rows {
+            self.woken_for_rows.insert(waiter.clone());
+        }
         self.woken_in_turn += 1;
         self.woken.insert(waiter.clone());
         Some(waiter)
@@ -263,9 +297,9 @@ impl Schedule {
     #[inline]
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let is_worker_free = matches!(self.worker, Worker::Idle) && self.released.is_empty();
-        let has_work =
-            !self.for_next_turn.is_empty() || is_worker_free && !self.for_worker.is_empty();
-        (has_work && !self.awaits_disk()).then(|| self.turn + REST_MIN)
+        let has_work = self.for_next_turn.has_ready(self.turn_takes_rows())
+            || is_worker_free && self.for_worker.has_ready(self.disk_takes_rows());
+        has_work.then(|| self.turn + REST_MIN)
     }
 
     /// Whether decoding so many bytes may take more than the free steps. A byte takes at most two.
@@ -294,18 +328,26 @@ impl Schedule {
 
     fn waiters(&self) -> impl Iterator<Item = &Waiter> {
         let busy = if let Worker::Busy(waiter, _) = &self.worker { Some(waiter) } else { None };
-        self.for_worker.iter().chain(&self.for_next_turn).chain(&self.for_dot).chain(busy)
+        self.for_worker.iter().chain(self.for_next_turn.iter()).chain(&self.for_dot).chain(busy)
     }
 
     fn has_room(&self) -> bool {
         self.settings.as_ref().is_some_and(|it| self.spent + it.request_steps <= it.turn_steps)
     }
 
+    /// Whether rows may be made on this thread. Not if the worker's next task makes rows, because that task needs
+    /// room on the disk at the moment when the worker becomes idle.
     #[inline]
-    fn awaits_disk(&self) -> bool {
-        self.settings
-            .as_ref()
-            .is_some_and(|it| self.unstored_steps / UNSTORED_TURNS_MAX > it.turn_steps)
+    fn turn_takes_rows(&self) -> bool {
+        !self.for_worker.are_rows_due() && self.disk_takes_rows()
+    }
+
+    #[inline]
+    fn disk_takes_rows(&self) -> bool {
+        self.settings.as_ref().is_none_or(|it| {
+            let promised = self.woken_for_rows.len().saturating_mul(it.request_steps);
+            self.unstored_steps.saturating_add(promised) / UNSTORED_TURNS_MAX <= it.turn_steps
+        })
     }
 
     /// All events of a turn have the same time.

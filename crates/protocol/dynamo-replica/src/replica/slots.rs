@@ -175,7 +175,7 @@ struct Storing {
     awaiting: Awaiting,
     /// Bytes of the jobs that are being stored.
     bytes: usize,
-    /// The steps of the store's rows in secondary indexes.
+    /// What the schedule has counted for the store's rows in secondary indexes.
     row_steps: usize,
 }
 

@@ -125,8 +125,30 @@ fn linearizable_puts_are_not_acknowledged_faster_than_the_worker_makes_their_row
     }
 }
 
+/// Stops the disk of node 1, and lets about 1,300 rows wait for it.
+fn hold_disk(script: &mut Script) {
+    let mut settings = LongWorkSettings::default();
+    (settings.turn_steps, settings.request_steps) = (40_000, 40_000);
+    script.call(node(1), |node, _| node.delegate_long_work(settings));
+    script.faults().held_disks.insert(node(1));
+}
+
 #[test]
-fn deletes_of_values_with_many_rows_wait_for_a_slow_disk_while_small_puts_pass() {
+fn the_rows_of_small_puts_do_not_starve_a_large_one() {
+    let mut script = cluster(3);
+    create(&mut script, node(1), "tags[]");
+    await_builds(&mut script);
+    hold_disk(&mut script);
+    for key in keys("k", 60) {
+        script.ask_put(node(1), &key, Some(&tagged(40, 0)), &[]);
+    }
+    script.ask_put(node(1), "large", Some(&tagged(256, 0)), &[]);
+    script.wait(SECOND / 5);
+    assert_eq!(term_rows(&script, node(2)).len(), 60 * 40 + 256);
+}
+
+#[test]
+fn deletes_of_values_with_many_rows_wait_for_a_slow_disk_while_other_work_passes() {
     let mut script = cluster(3);
     create(&mut script, node(1), "tags[]");
     await_builds(&mut script);
@@ -135,17 +157,17 @@ fn deletes_of_values_with_many_rows_wait_for_a_slow_disk_while_small_puts_pass()
         script.wait(SECOND / 100);
         script.write(node(1), key, &tagged(256, 0), &[])
     }));
-    let mut settings = LongWorkSettings::default();
-    (settings.turn_steps, settings.request_steps) = (40_000, 40_000);
-    script.call(node(1), |node, _| node.delegate_long_work(settings));
-    script.faults().held_disks.insert(node(1));
+    hold_disk(&mut script);
     for (key, context) in all.iter().zip(&contexts) {
         script.ask_put(node(1), key, None, &[context]);
     }
     script.wait(SECOND / 5);
     // The other replicas get a delete only once its coordinator has made its rows.
-    // It runs the first delete, and the 32 that one iteration wakes together.
-    assert_eq!(term_rows(&script, node(2)).len(), (60 - 33) * 256);
+    assert_eq!(term_rows(&script, node(2)).len(), (60 - 6) * 256);
+    // A size check makes no rows, so it gets the worker.
+    let refused = script.ask_put(node(1), "refused", Some(&tagged(257, 500_000)), &[]);
+    script.wait(SECOND / 5);
+    assert!(is_invalid(script.answer(refused).unwrap(), Invalid::ValueTooLarge));
     script.ask_put(node(1), "small", Some(&tagged(1, 0)), &[]);
     assert!(script.has_row(node(2), "small"));
     script.release_disks();

@@ -51,18 +51,24 @@ impl Replica {
         woken: Option<OperationId>,
         (bucket, check): (&Bucket, &SizeCheck),
     ) -> Result<Result<(), TooLarge>, Trial> {
+        // A linearizable write is acknowledged before its rows are made. Charging them here makes the next
+        // write wait behind the rows that this node has yet to make.
+        let makes_rows = bucket.is_linearizable();
         let steps_of = |(_, value): &(Key, Bytes)| {
-            // A linearizable write is acknowledged before its rows are made. Charging them here makes the next
-            // write wait behind the rows that this node has yet to make.
-            let rows = bucket.is_linearizable().then(|| row_steps(check.indexes.iter(), value));
+            let rows = makes_rows.then(|| row_steps(check.indexes.iter(), value));
             parsing_steps(value) + rows.unwrap_or(0)
         };
         let steps = check.values.iter().map(steps_of).sum();
-        let trial = self.schedule.trial(now, woken.map(Waiter::Operation));
+        let trial = self.schedule.trial_of(now, woken.map(Waiter::Operation), makes_rows);
         if !trial.has_room_for(steps) {
             return Err(trial);
         }
         self.schedule.spend_steps(now, steps);
         Ok(check.outcome())
+    }
+
+    /// Takes the check of a linearizable write out of the schedule, where it may wait for the disk.
+    pub fn cancel_size_check(&mut self, id: OperationId) {
+        self.schedule.cancel(id);
     }
 }

@@ -324,7 +324,7 @@ impl Replica {
             row_steps,
             ..
         } = result;
-        self.schedule.storing_rows(row_steps);
+        let row_steps = self.schedule.storing_rows(row_steps);
         if planted(PlantedBug::AckBeforeSync) {
             let outcome = WriteOutcome::Stored { synced: true };
             self.stores.answer(awaiting.drain(..), outcome, &mut self.effects);
