@@ -16,6 +16,9 @@ use crate::limits::Limits;
 use crate::pipelines::{Pipelined, Pipelines};
 use crate::queue::{Entry, Exit, Queue, Ticket, Weight};
 
+/// What a waiting put is assumed to hold besides its values: its keys, context and content type.
+const WAITING_PUT_OVERHEAD: usize = 8 << 10;
+
 /// The pause after a get has found no memory, in which other reads end.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -202,6 +205,7 @@ impl Admission {
     ) -> Verdict {
         let bulk_weight = bulk.unwrap_or(0);
         let (arrived, yields) = (now.monotonic, bulk_weight > 0);
+        let mut space = 1;
         let (class, weight, timeout) = match Work::of(&mut request, &self.keys) {
             Work::Exempt => return Verdict::Start(request),
             Work::Administration => {
@@ -221,12 +225,14 @@ impl Admission {
                         let weight = bytes + indexing_weight(&request, node);
                         (Class::LargeWrites, Weight::Fixed(weight), timeout)
                     }
-                    // Small bulk writes only yield, so that a restore is never refused.
+                    // Small bulk writes only yield, so that admission never refuses a restore.
                     Kind::Put { bytes }
                         if bulk.is_none()
                             && let weight = bytes + indexing_weight(&request, node)
                             && weight > self.limits.small_put_bytes_max =>
                     {
+                        // No listener counts the memory of a small put.
+                        space = bytes + WAITING_PUT_OVERHEAD;
                         (Class::LargeWrites, Weight::Fixed(weight), timeout)
                     }
                     Kind::Put { .. } if yields => {
@@ -251,7 +257,7 @@ impl Admission {
                 }
             }
         };
-        let entry = Entry { client, request, weight, space: 1, arrived, timeout };
+        let entry = Entry { client, request, weight, space, arrived, timeout };
         let weight = weigh(&entry, &self.limits, &self.keys, &self.pipelines);
         self.enqueue(node, now, class, entry, weight).0
     }

@@ -102,7 +102,7 @@ impl Class {
             ..unlimited
         };
         match self {
-            Self::LargeWrites => large,
+            Self::LargeWrites => Rules { waiting_max: limits.waiting_small_put_bytes_max, ..large },
             Self::LargeReads => Rules { waiting_max: limits.waiting_gets_max, ..large },
             Self::Bulk => Rules {
                 capacity: limits.bulk_requests_max * limits.busy_rate,

@@ -21,8 +21,10 @@ pub struct Limits {
     pub started_bytes_max: usize,
     /// Once the large puts, or gets, of one turn copy this many bytes, the next one waits for a later turn.
     pub turn_bytes_max: usize,
-    /// How many gets may wait. The listeners bound the puts, by their memory and their requests.
+    /// How many gets may wait.
     pub waiting_gets_max: usize,
+    /// The memory of the small puts that wait because they cause much indexing. The listeners bound the large puts.
+    pub waiting_small_put_bytes_max: usize,
     /// How many large keys the node remembers.
     pub large_keys_max: usize,
     /// Small requests of bulk work in progress, while other clients send at least `busy_rate` requests.
@@ -60,6 +62,8 @@ impl Limits {
             turn_bytes_max: 1 << 20,
             // More than can be served within any usual timeout.
             waiting_gets_max: 256,
+            // Indexing so much takes about a second, and longer with arrays.
+            waiting_small_put_bytes_max: 32 << 20,
             // A forgotten key only costs one get out of turn.
             large_keys_max: 1024,
             // About a millisecond of work, and still enough to share a sync of the disk.

@@ -361,6 +361,14 @@ fn bulk_work_yields_in_proportion_to_the_recent_rate_of_other_clients() {
     }
 }
 
+fn indexing_shell() -> Shell {
+    let (mut shell, mut disk) = (Shell::new(), MemoryDisk::default());
+    let index = Request::PutIndex(Index::new(name().bucket, "i".into(), vec!["a[]".into()]));
+    shell.node.handle(at(0), Event::Requested { client: ClientId(0), request: index });
+    while disk.poll_effect(&mut shell.node, at(0)).is_some() {}
+    shell
+}
+
 #[test]
 fn a_small_write_waits_like_a_large_one_if_it_may_have_many_index_rows() {
     let write = |content| Request::Mutate(Mutation::new(name(), content, RequestId(1)));
@@ -374,12 +382,20 @@ fn a_small_write_waits_like_a_large_one_if_it_may_have_many_index_rows() {
         (tagged(256), 125),
         (write(Content::Tombstone), 1000),
     ] {
-        let (mut shell, mut disk) = (Shell::new(), MemoryDisk::default());
-        let index = Request::PutIndex(Index::new(name().bucket, "i".into(), vec!["a[]".into()]));
-        shell.node.handle(at(0), Event::Requested { client: ClientId(0), request: index });
-        while disk.poll_effect(&mut shell.node, at(0)).is_some() {}
+        let mut shell = indexing_shell();
         let starts =
             |client: &u64| matches!(shell.admit(*client, request.clone()), Verdict::Start(_));
         assert_eq!((1..=1000).filter(starts).count(), in_progress);
     }
+}
+
+#[test]
+fn small_writes_that_wait_for_indexing_have_a_bound_on_their_memory() {
+    let mut shell = indexing_shell();
+    let value = alloc::format!(r#"{{"a": "{}"}}"#, " ".repeat(60_000));
+    let content = Content::Value { bytes: value.into(), content_type: "".into() };
+    let request = Request::Mutate(Mutation::new(name(), content, RequestId(1)));
+    let waits = |client: &u64| matches!(shell.admit(*client, request.clone()), Verdict::Wait);
+    let waiting = (1..=2000).filter(waits).count();
+    assert!((200..(32 << 20) / 60_000).contains(&waiting), "{waiting}");
 }
