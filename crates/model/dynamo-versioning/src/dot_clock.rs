@@ -94,6 +94,23 @@ impl DotClock {
         self.horizon.union_with(context);
     }
 
+    /// The horizon with its gaps filled: one interval for each actor.
+    ///
+    /// The causally stable ones of these dots may join the horizon, although no record was collected,
+    /// because the context of any collected record may span them too.
+    #[must_use]
+    pub fn horizon_span(&self) -> DotSet {
+        let (mut span, mut previous) = (DotSet::new(), None);
+        for (actor, lo, _) in self.horizon.intervals() {
+            if previous.replace(actor) != Some(actor)
+                && let Some((_, hi)) = self.horizon.last_interval(actor)
+            {
+                span.insert_interval(actor, lo, hi);
+            }
+        }
+        span
+    }
+
     /// The clock's bytes: the dots, then the horizon.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use dynamo_messages::{Options, Reply};
 use dynamo_protocol::{Column, rows};
 use dynamo_simulator::script::Script;
+use dynamo_types::PartitionCount;
 use dynamo_versioning::ClientContext;
 
 use super::{SECOND, node};
@@ -125,6 +126,24 @@ fn a_horizon_takes_about_two_bytes_for_each_living_record_between_collected_ones
     };
     let (before, after) = (grow(0..100), grow(100..1100));
     assert!(after - before < 2200, "{} bytes for 1,000 living records", after - before);
+}
+
+#[test]
+fn the_replaced_versions_of_a_living_key_do_not_fragment_the_horizon() {
+    let mut script =
+        Script::lockstep_with(3, 3, |it| it.partitions = PartitionCount::new(1).unwrap());
+    let mut context = String::new();
+    let mut churn = |numbers: std::ops::Range<usize>| {
+        for number in numbers {
+            context = script.write(node(1), "visits", &number.to_string(), &[&context]);
+            put_and_delete(&mut script, number);
+        }
+        script.wait(41 * SECOND);
+        checkpoint_bytes(&script)
+    };
+    let (before, after) = (churn(0..200), churn(200..700));
+    assert!(after < before + 50, "a checkpoint has grown from {before} to {after} bytes");
+    assert_eq!(script.read(node(2), "visits").values, ["699"]);
 }
 
 /// The rates that the limits in docs/internals/anti-entropy.md state.

@@ -70,6 +70,7 @@ impl Copies {
             stores.add_write(stamp);
         }
         let partition = self.partitions.get_mut(id);
+        partition.close_horizon_gaps();
         partition.changed = false;
         // Batches in progress have not changed the state in memory yet, so their journal rows are
         // still needed.

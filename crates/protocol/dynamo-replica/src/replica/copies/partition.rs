@@ -17,6 +17,9 @@ use super::roles::{Role, Standing};
 use super::settled_point::SettledPoint;
 use crate::rows::{Checkpoint, RecordChange, Report};
 
+/// The gaps of a horizon beyond one for each record. They take 400 KiB in 1,024 partitions.
+const SPARE_GAPS_MAX: usize = 16;
+
 /// The state of a partition. A node that holds hints of a partition has one too, for the mint.
 /// Only `copies` changes it: the rest of the replica gets shared references.
 #[derive(Debug)]
@@ -205,6 +208,23 @@ impl Partition {
             incomplete.learned.collected(dots);
         }
         self.changed = true;
+    }
+
+    /// Bounds the horizon by the number of records. The replaced versions of a key that is never deleted
+    /// would otherwise stay as gaps between the collected versions of other keys. Call it before a checkpoint.
+    ///
+    /// Fewer gaps stay open, because a version outside the horizon is accepted again if its row is silently lost.
+    pub(super) fn close_horizon_gaps(&mut self) {
+        let gaps_max = self.counted.records as usize + SPARE_GAPS_MAX;
+        let intervals = self.clock.horizon.interval_count();
+        if intervals <= gaps_max || self.stable.is_empty() || !self.is_complete() {
+            return;
+        }
+        let mut closed = self.clock.horizon_span().intersection(&self.stable);
+        closed.union_with(&self.clock.horizon);
+        if intervals > closed.interval_count() + gaps_max {
+            self.clock.horizon = closed;
+        }
     }
 
     /// The partition's checkpoint, which covers all journal rows with numbers below `journal`.

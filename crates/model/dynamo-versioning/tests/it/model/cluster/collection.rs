@@ -39,9 +39,14 @@ impl Cluster {
     /// Syncs the data, then the clock.
     pub(super) fn checkpoint(&mut self, at: usize) -> Result<(), String> {
         let only_dots = self.without(LeftOut::HorizonOnlyInMemory);
+        let stable = self.stable_set(at);
         let node = &mut self.nodes[at];
         if node.incomplete && !node.disk.incomplete {
             return Ok(());
+        }
+        // A real node closes the gaps only if there are many. Here one member always does, and the others never.
+        if at == 0 && !node.incomplete {
+            node.clock.collected(&node.clock.horizon_span().intersection(&stable));
         }
         node.take_checkpoint();
         if only_dots {
