@@ -134,7 +134,8 @@ async fn respond(
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     // Any answer may be outdated by the next write, and browsers would keep a 300 for ever.
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    if connection.is_draining.load(Ordering::Relaxed) || slot.status() != Status::Regular {
+    let is_closing = connection.is_draining.load(Ordering::Relaxed) || state.node.is_removed();
+    if is_closing || slot.status() != Status::Regular {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     audit::record(state, &client, connection.address, (&method, uri.path()), &response);

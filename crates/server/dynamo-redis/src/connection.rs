@@ -279,7 +279,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 };
             self.pipeline.push(plan, envelope, &self.session);
             self.needs_input = self.is_between_requests();
-            if self.session.has_quit {
+            if self.session.has_quit || self.needs_input && self.session.must_reconnect() {
                 self.phase = Phase::Closing;
             }
         }

@@ -40,6 +40,7 @@ pub(crate) struct Session {
     pub(crate) has_quit: bool,
     /// `None` if the node has tokens, and the client has shown none that is still valid.
     credential: Option<Arc<Credential>>,
+    has_shown_token: bool,
 }
 
 impl Session {
@@ -59,6 +60,7 @@ impl Session {
             deferred: None,
             budget: Budget::of_connection(),
             has_quit: false,
+            has_shown_token: false,
         }
     }
 
@@ -101,6 +103,12 @@ impl Session {
         self.credential.is_none()
     }
 
+    /// Whether all further commands would fail, because the token was withdrawn or the node was removed. Clients
+    /// read their token and choose their server only when they connect, so the connection must close.
+    pub(crate) fn must_reconnect(&self) -> bool {
+        self.has_shown_token && self.is_anonymous() || self.shared.node.is_removed()
+    }
+
     /// Applies what a reload has changed about the client's token.
     pub(crate) fn refresh(&mut self) {
         self.credential = self.credential.take().and_then(|old| self.shared.tokens.refresh(&old));
@@ -133,7 +141,7 @@ impl Session {
                 problem: None,
             });
         }
-        self.credential = Some(credential);
+        (self.credential, self.has_shown_token) = (Some(credential), !is_open);
         Ok(())
     }
 

@@ -307,6 +307,13 @@ impl NodeHandle {
         }
     }
 
+    /// Whether the node was removed from the cluster. Listeners then close each connection after its replies, so
+    /// that a load balancer can move the client to a member.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.standing.is_removed.load(Ordering::Relaxed)
+    }
+
     /// The N to which requests refer now. `None` if no event loop has told it.
     #[must_use]
     pub fn replication(&self) -> Option<Replication> {

@@ -66,6 +66,7 @@ fn a_node_joins_gets_its_share_and_another_leaves() {
     let refused = get(cluster.http(2), "/v1/kv/b/k");
     assert_eq!((refused.status, &*refused.problem()), (503, "overloaded"));
     assert!(refused.json()["detail"].as_str().unwrap().contains("was removed"));
+    assert_eq!(refused.header("connection"), Some("close"));
     cluster.wait_for_log(2, "this node was removed from the cluster");
     assert!(cluster.terminate(2).success());
     for at in [1, 3, added] {

@@ -54,5 +54,19 @@ async fn a_reload_reaches_the_next_command_of_an_open_connection() {
     stage.tokens.replace(vec![token("app", &[Read])]).unwrap();
     client.check("GET k|GETDEL k|", "$1|2|-NOPERM").await;
     stage.tokens.replace(vec![token("new", &[Read])]).unwrap();
+    client.check("AUTH new-secret|GET k|", "+OK|$1|2|").await;
+    // Most clients send a rotated token only on a new connection.
+    stage.tokens.replace(vec![token("newer", &[Read])]).unwrap();
     client.check("GET k|", "-NOAUTH").await;
+    assert_eq!(client.drain().await, 0);
+}
+
+#[tokio::test]
+async fn a_removed_node_answers_what_it_has_read_and_then_closes_the_connection() {
+    let stage = start_serving(|_| {});
+    let mut client = stage.connect().await;
+    client.check("PING|", "+PONG|").await;
+    stage.standing.note_removal();
+    client.check("PING|PING|", "+PONG|+PONG|").await;
+    assert_eq!(client.drain().await, 0);
 }

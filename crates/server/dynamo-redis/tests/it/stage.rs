@@ -11,7 +11,7 @@ use dynamo_datatypes::{Command, Kind, Outcome, Summary};
 use dynamo_messages::{Failure, Reply, Request, Update, Updated};
 use dynamo_redis::RedisServer;
 use dynamo_service::clock::Clock;
-use dynamo_service::input::{Input, NodeHandle, ReplyTo};
+use dynamo_service::input::{Input, NodeHandle, ReplyTo, Standing};
 use dynamo_types::{ObjectName, Replication};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
@@ -26,6 +26,7 @@ pub(crate) async fn soon<T>(future: impl Future<Output = T>) -> T {
 pub(crate) struct Stage {
     address: SocketAddr,
     pub(crate) tokens: AccessTable,
+    pub(crate) standing: Standing,
     pub(crate) stop: watch::Sender<bool>,
     pub(crate) server: JoinHandle<()>,
 }
@@ -51,12 +52,13 @@ pub(crate) fn start(change: impl FnOnce(&mut Settings)) -> (Stage, Node) {
     change(&mut settings);
     let (handle, inputs) = NodeHandle::channel(4096);
     let (any_port, tokens) = (([127, 0, 0, 1], 0).into(), AccessTable::default());
-    let three = Replication::new(3).unwrap();
+    let (three, standing) = (Replication::new(3).unwrap(), handle.standing());
     let server =
         RedisServer::bind(any_port, handle, Clock::start(), three, &settings, tokens.clone());
     let (server, (stop, stopped)) = (server.unwrap(), watch::channel(false));
     let address = server.local_address().unwrap();
-    let stage = Stage { address, tokens, stop, server: tokio::spawn(server.run(stopped)) };
+    let stage =
+        Stage { address, tokens, standing, stop, server: tokio::spawn(server.run(stopped)) };
     (stage, Node { inputs, values: BTreeMap::new() })
 }
 
