@@ -108,6 +108,11 @@ impl ObjectError {
         }
     }
 
+    /// Whether the client's role forbids all writes. Nodes have no failure of its own for that, so the text decides.
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self.of_write(), Some(PutError::Invalid { detail, .. }) if detail.contains("needs a certificate of role"))
+    }
+
     /// Names the reason if a linearizable bucket lacks replicas, since no lower r or w would help.
     pub fn in_bucket(self, bucket: &Bucket) -> Self {
         match self {

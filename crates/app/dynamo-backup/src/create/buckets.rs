@@ -71,7 +71,7 @@ impl Backup<'_> {
                 .then(|| SavedSettings::new(details.settings, details.policy, self.replication));
             heading.changes_ms = details.retention.map(|it| it.milliseconds().into());
             let own = indexes.iter().filter(|index| index.bucket == *bucket);
-            heading.indexes = own.cloned().map(Into::into).collect();
+            heading.indexes = Some(own.cloned().map(Into::into).collect());
             let keys = self.choose_keys(&details, &mut heading).await;
             let cursor = heading.cursor.clone();
             self.send(Step::Bucket(heading)).await?;

@@ -3,7 +3,7 @@
 //! The file is also the only record of a series outside its destination, so the next run reads it.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, absolute};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -42,9 +42,10 @@ impl LastSuccess {
         Ok(success.map(|(label, _)| Self { label: label.to_owned(), number }))
     }
 
-    /// Ignores trailing slashes.
+    /// Ignores trailing slashes, and resolves a relative path from the current directory.
     pub(super) fn is_at(&self, destination: &Location) -> bool {
-        Path::new(&self.label) == Path::new(&label(&destination.to_string()))
+        let resolve = |text: &str| absolute(text).unwrap_or_else(|_| text.into());
+        resolve(&self.label) == resolve(&label(&destination.to_string()))
     }
 }
 
@@ -90,4 +91,17 @@ pub(super) fn write(
 
 fn label(destination: &str) -> String {
     destination.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{LastSuccess, Location};
+
+    #[test]
+    fn a_destination_is_recognised_by_a_relative_path() {
+        let label = std::env::current_dir().unwrap().join("series").display().to_string();
+        let last = LastSuccess { label, number: None };
+        let is_at = |path: &str| last.is_at(&Location::parse(path.into()).unwrap());
+        assert!(is_at("series") && is_at("./series/") && !is_at("other"));
+    }
 }

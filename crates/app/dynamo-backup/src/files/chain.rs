@@ -170,6 +170,9 @@ impl Chain {
             let layer = Layer { folder: Arc::clone(&folder), parts };
             match self.buckets.get_mut(&bucket) {
                 Some(chained) if !chained.has_base => {
+                    // An increment by an older release does not know the indexes.
+                    chained.heading.indexes =
+                        chained.heading.indexes.take().or(saved.heading.indexes);
                     chained.layers.push(layer);
                     chained.has_base = has_base;
                 }

@@ -67,9 +67,9 @@ pub(crate) struct Heading {
     /// The retention of the bucket's feed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) changes_ms: Option<u64>,
-    /// Releases up to 0.1.5 neither write nor read these.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) indexes: Vec<IndexBody>,
+    /// `None` if unknown: releases up to 0.1.5 neither write nor read these.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) indexes: Option<Vec<IndexBody>>,
     /// Where the next backup continues in the feed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cursor: Option<String>,

@@ -14,7 +14,7 @@ use crate::options::RestoreOptions;
 pub(super) fn saved(chain: &Chain, options: &RestoreOptions) -> Vec<Index> {
     let indexes = chain.buckets.iter().flat_map(|(bucket, saved)| {
         let bucket = options.into.as_ref().unwrap_or(bucket);
-        let indexes = saved.heading.indexes.iter().cloned();
+        let indexes = saved.heading.indexes.iter().flatten().cloned();
         indexes.map(|index| Index::new(bucket.clone(), index.name, index.fields))
     });
     indexes.collect()

@@ -357,7 +357,7 @@ impl<'a> Restore<'a> {
         let name = || name(bucket, &job.key);
         let change = match change.map_err(|error| error.in_bucket(bucket)) {
             Ok(change) => change,
-            Err(error) if error.is_refusal() => {
+            Err(error) if error.is_refusal() && !error.is_forbidden() => {
                 self.progress.problem(&format!("{}: {error}", name()));
                 Change::Refused
             }

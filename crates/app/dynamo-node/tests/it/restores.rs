@@ -303,15 +303,17 @@ fn a_restore_goes_on_behind_refused_settings_and_over_the_delete_of_a_full_key()
             client.delete(bucket, key).await.unwrap();
         }
     });
-    let as_shop = |more: &[&str]| {
+    let as_client = |name: &str, more: &[&str]| {
         let mut arguments =
             Arguments::parse_from(["dynamo", "restore", text(&directory)].iter().chain(more));
-        arguments.config = Some(cluster.path("shop/client.toml"));
+        arguments.config = Some(cluster.path(&format!("{name}/client.toml")));
         runtime().block_on(dynamo_cli::commands::run(arguments))
     };
-    assert_fails(as_shop(&[]), "--keep-settings");
+    make("add-client --name backups --role read", &cluster.path(""));
+    assert_fails(as_client("backups", &["--keep-settings"]), "role write");
+    assert_fails(as_client("shop", &[]), "--keep-settings");
     assert_eq!(contents(&cluster).len(), 3);
-    assert_eq!(as_shop(&["--keep-settings"]).unwrap(), ExitCode::SUCCESS);
+    assert_eq!(as_client("shop", &["--keep-settings"]).unwrap(), ExitCode::SUCCESS);
     assert_eq!(contents(&cluster), saved);
 }
 

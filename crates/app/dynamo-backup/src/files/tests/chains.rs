@@ -509,3 +509,18 @@ fn a_resumed_backup_has_no_final_cursor_for_a_bucket_that_ended_without_one() {
     assert_eq!(cursors["a"], None);
     assert_eq!(cursors["b"].as_deref(), Some("b"), "an empty bucket has no reads to lose");
 }
+
+#[test]
+fn an_increment_that_does_not_know_the_indexes_keeps_those_of_its_parent() {
+    let directory = tempdir().unwrap();
+    let root = folder(directory.path());
+    let index = r#"[{"name":"i","fields":["a"]}]"#;
+    for (saved, restored) in [(index, 1), ("null", 1), ("[]", 0), ("null", 0)] {
+        let (link, mut writer) = begin(&*root, DAY);
+        let indexes = serde_json::from_str(saved).unwrap();
+        writer.begin_bucket(Heading { indexes, ..Heading::of(&bucket("a")) }).unwrap();
+        writer.finish(Vec::new()).unwrap();
+        let chain = chain_of(&*root, link.number, Scope::Needed);
+        assert_eq!(chain.buckets[&bucket("a")].heading.indexes.as_ref().unwrap().len(), restored);
+    }
+}
