@@ -46,6 +46,7 @@ pub(super) async fn explain(
     let holds = |version: &SiblingView| match TypedVersion::of(version, &typed) {
         Some(typed) => typed.to_string(),
         None if version.is_delete(&arguments.object.bucket) => "deleted".to_owned(),
+        None if let Some(at) = version.expires_at => format!("value until {}", timestamp(at)),
         None => "value".to_owned(),
     };
     let replicas =
