@@ -69,6 +69,8 @@ class Entry[T](Version):
     _merge: Merge[T] | None = field(repr=False, compare=False)
     term: tuple[Scalar, ...] = field(default=(), repr=False, compare=False)
     """In the results of `find`: the matching values of the index's fields."""
+    expiries: tuple[datetime | None, ...] = field(default=(), repr=False, compare=False)
+    """When each sibling expires."""
 
     def __bool__(self) -> bool:
         return bool(self.siblings)
@@ -351,8 +353,9 @@ class BaseBucket[T](Keyspace[Entry[T]]):
         if status == 300:
             return self._entry({**reply.json, "key": to_json(key)})
         siblings = [self._codec.decode(reply.http.content)] if status == 200 else []
-        name, expiry = normalize(key), _latest([headers.get("dynamo-expires-at")])
-        return Entry(headers["dynamo-context"], headers.get("etag"), name, siblings, expiry, self._merge)
+        name, expiry = normalize(key), _to_expiry(headers.get("dynamo-expires-at"))
+        expiries = (expiry,) if siblings else ()
+        return Entry(headers["dynamo-context"], headers.get("etag"), name, siblings, expiry, self._merge, (), expiries)
 
     @operation
     def create_index(self, name: str, fields: Iterable[str], *, wait: bool = True) -> Steps[None]:
@@ -440,9 +443,9 @@ class BaseBucket[T](Keyspace[Entry[T]]):
 
     def _entry(self, found: dict[str, Any]) -> Entry[T]:
         siblings = [self._codec.decode(b64decode(sibling["value"])) for sibling in found["siblings"]]
-        expiry = _latest([sibling.get("expires_at") for sibling in found["siblings"]])
+        expiries = tuple(_to_expiry(sibling.get("expires_at")) for sibling in found["siblings"])
         key, term = from_json(found["key"]), tuple(found.get("term", ()))
-        return Entry(found["context"], found.get("etag"), key, siblings, expiry, self._merge, term)
+        return Entry(found["context"], found.get("etag"), key, siblings, _latest(expiries), self._merge, term, expiries)
 
     def _write(
         self,
@@ -554,7 +557,9 @@ def _kept_expiry[T](entry: Entry[T]) -> Query:
     return {"expires_at": entry.expires_at.isoformat() if entry.expires_at else "never"}
 
 
-def _latest(expiries: list[Any]) -> datetime | None:
-    if None in expiries:
-        return None
-    return max(map(to_datetime, expiries), default=None)
+def _to_expiry(text: str | None) -> datetime | None:
+    return None if text is None else to_datetime(text)
+
+
+def _latest(expiries: tuple[datetime | None, ...]) -> datetime | None:
+    return None if None in expiries else max(filter(None, expiries), default=None)

@@ -117,6 +117,12 @@ class Objects(unittest.TestCase):
         after = logins.get("ada")
         assert before.expires_at and after.expires_at
         self.assertEqual((after.value, round((after.expires_at - before.expires_at) / timedelta(hours=1))), ("ü", 2))
+        self.assertEqual(after.expiries, (after.expires_at,))
+        logins.put("ada", "for ever")
+        after = logins.get("ada")
+        self.assertEqual(
+            dict(zip(after.siblings, map(bool, after.expiries), strict=True)), {"ü": True, "for ever": False}
+        )
         logins.delete("ada", context=after.context)
         self.assertFalse(logins.get("ada"))
         self.assertRaises(dynamo.NotFound, logins.renew, "ada", 1)

@@ -97,6 +97,7 @@ export class Entry<T> extends Version {
   /** In the results of `find`: the matching values of the index's fields. */
   declare readonly term?: Scalar[];
   readonly #merge: Merge<T> | undefined;
+  readonly #expiries: number[];
   #value: T | undefined;
 
   constructor({ key, context, etag, term, siblings }: Found, codec: Codec<T>, merge?: Merge<T>) {
@@ -106,10 +107,15 @@ export class Entry<T> extends Version {
     this.siblings = siblings.map(({ value }) =>
       codec.decode(typeof value === "string" ? Buffer.from(value, "base64") : value),
     );
-    const expiries = siblings.map((it) => (it.expires_at ? Date.parse(it.expires_at) : Infinity));
-    const last = Math.max(...expiries);
+    this.#expiries = siblings.map((it) => (it.expires_at ? Date.parse(it.expires_at) : Infinity));
+    const last = Math.max(...this.#expiries);
     this.expiresAt = Number.isFinite(last) ? new Date(last) : undefined;
     this.#merge = merge;
+  }
+
+  /** When each sibling expires. */
+  get expiries(): (Date | undefined)[] {
+    return this.#expiries.map((time) => (Number.isFinite(time) ? new Date(time) : undefined));
   }
 
   /** Siblings are merged with the bucket's function; without one, they throw `ConflictError`. */
@@ -254,7 +260,7 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
         const value = await change(merged(entry, merge));
         const basis = this.isLinearizable ? { onlyIf: entry } : { context: entry.context };
         // Without `never`, the bucket's default expiry would apply to a value that had none.
-        const none = entry.siblings.length && ttlMs === undefined ? "never" : undefined;
+        const none = entry.siblings.length && (ttlMs ?? undefined) === undefined ? "never" : undefined;
         const expiresAt = keepTtl ? (entry.expiresAt?.toISOString() ?? none) : undefined;
         try {
           const expiry = expiresAt ? { expiresAt } : { ttlMs };
@@ -497,7 +503,8 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
     options: WriteOptions & { expiresAt?: string },
     body?: Uint8Array,
   ) {
-    const { context, onlyIf, ttlMs, expiresAt, idempotencyKey } = options;
+    const { context, onlyIf, expiresAt, idempotencyKey } = options;
+    const ttlMs = options.ttlMs ?? undefined;
     const headers = conditionHeaders(onlyIf);
     if (context !== undefined) headers["Dynamo-Context"] = context;
     if (body) headers["Content-Type"] = this.#codec.contentType;

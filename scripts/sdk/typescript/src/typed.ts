@@ -143,7 +143,7 @@ abstract class TypedValue {
     checkOptions(options, "ttlMs", "keepTtl", "idempotencyKey");
     const { ttlMs, keepTtl, idempotencyKey } = options;
     const commands: Command[] = [{ ...fields, op }];
-    if (ttlMs !== undefined) {
+    if (ttlMs !== undefined && ttlMs !== null) {
       const only_if = keepTtl ? "absent" : undefined;
       commands.push({ op: "expire", expiry_ms: Math.ceil(ttlMs), only_if });
     }

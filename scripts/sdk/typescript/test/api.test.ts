@@ -90,7 +90,8 @@ test("renew and delete", async () => {
   await logins.put("ada", "\ufeffü", { ttlMs: HOUR });
   const before = await logins.get("ada");
   await logins.renew("ada", 3 * HOUR);
-  const { value, expiresAt, context } = await logins.get("ada");
+  const { value, expiresAt, expiries, context } = await logins.get("ada");
+  deepEqual(expiries, [expiresAt]);
   equal(value, "\ufeffü");
   equal(Math.round((Number(expiresAt) - Number(before.expiresAt)) / HOUR), 2);
   await logins.delete("ada", { context });

@@ -125,3 +125,14 @@ test("the wait for an index ends with its signal, and no failure denies the crea
   });
   await rejects(silent.createIndex("i", ["n"], { signal: abandon.signal }), RangeError);
 });
+
+test("a ttlMs of null means no expiry in every write", async () => {
+  const seen: string[] = [];
+  const db = mockClient("a", ({ isProbe, url, body }) => isProbe || seen.push(url.search + body));
+  const options = { ttlMs: null } as object;
+  await db.bucket("b", text).put("k", "v", options);
+  await db.bucket("b", text).update("k", () => "v", options);
+  await db.typed("@b").counter("k").increment(1, options);
+  equal(seen.length, 4);
+  equal(seen.join().includes("expir"), false);
+});
