@@ -353,7 +353,7 @@ impl Buckets<'_> {
             return;
         }
         // Lost settings must not confirm those of another empty node, so this node only asks.
-        let are_lost = self.state.are_lost(self.registers);
+        let are_lost = self.state.are_lost(self.registers, self.base.here);
         let fingerprint = if are_lost { UNMATCHED } else { self.state.table.fingerprint() };
         self.base.send(to, Lane::Background, PeerMessage::BucketsFingerprint { fingerprint });
     }
@@ -364,7 +364,7 @@ impl Buckets<'_> {
         if fingerprint == self.state.table.fingerprint() {
             self.table_confirmed();
             self.state.known_removals.table_equals(from, self.state.table.greatest_version());
-        } else if self.state.are_lost(self.registers) {
+        } else if self.state.are_lost(self.registers, self.base.here) {
             self.state.unanswered.insert(from);
         } else {
             self.send_groups(from);

@@ -108,7 +108,7 @@ impl Node {
         request: Request,
         extras: RequestExtras,
     ) -> Result<Option<Reply>, Failure> {
-        self.buckets.check_not_lost(&request, &self.registers)?;
+        self.buckets.check_not_lost(&request, &self.registers, self.base.here)?;
         let extras = self.checks().check_options(&request, extras)?;
         let (named, shown) = (extras.replication, self.registers.shown_replication());
         let n = named.unwrap_or(shown);

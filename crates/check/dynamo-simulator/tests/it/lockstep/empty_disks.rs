@@ -246,6 +246,25 @@ fn two_empty_nodes_do_not_confirm_each_others_settings() {
 }
 
 #[test]
+fn a_node_that_waits_to_join_does_not_confirm_lost_settings() {
+    let mut script = with_spares(1);
+    enable_feed(&mut script);
+    let settings = script.request(node(1), Request::ListBuckets);
+    let empty = [node(1), node(3), node(4)];
+    script.split(&empty, true);
+    script.lose_disks(&[node(1), node(3)]);
+    script.lose_disk_unnoticed(node(4));
+    script.wait(MINUTE);
+    assert_refuses_settings(&mut script);
+
+    script.split(&empty, false);
+    script.wait(10 * SECOND);
+    for host in empty {
+        assert_eq!(script.request(host, Request::ListBuckets), settings);
+    }
+}
+
+#[test]
 fn force_makes_the_settings_available_after_the_loss_of_all_disks() {
     let mut script = Script::lockstep(3, 3);
     enable_feed(&mut script);

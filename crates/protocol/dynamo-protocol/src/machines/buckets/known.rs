@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use dynamo_messages::{Failure, Request};
 use dynamo_replica::{MetaTag, Registers, put_meta};
-use dynamo_types::Format;
+use dynamo_types::{Format, NodeId};
 
 use super::{Buckets, BucketsState};
 use crate::config::Recovered;
@@ -43,9 +43,11 @@ impl BucketsState {
         self.known > Known::Never
     }
 
-    /// Whether this node has lost the settings with its disk, and no member has confirmed them since.
-    pub(super) fn are_lost(&self, registers: &Registers) -> bool {
-        !self.has_cluster_settings() && registers.has_forgotten_all()
+    /// Whether this node has lost the settings with its disk, or is new and waits to join, and no member has
+    /// confirmed them since. Only an original member at its first start may assume that there are none.
+    pub(super) fn are_lost(&self, registers: &Registers, here: NodeId) -> bool {
+        !self.has_cluster_settings()
+            && (registers.has_forgotten_all() || registers.involving(here).next().is_none())
     }
 
     /// Refuses a request that this node would decide from state that it has lost with its disk. The
@@ -54,9 +56,10 @@ impl BucketsState {
         &self,
         request: &Request,
         registers: &Registers,
+        here: NodeId,
     ) -> Result<(), Failure> {
         match refusal_after_loss(request) {
-            Some(failure) if self.are_lost(registers) => Err(failure),
+            Some(failure) if self.are_lost(registers, here) => Err(failure),
             _ => Ok(()),
         }
     }

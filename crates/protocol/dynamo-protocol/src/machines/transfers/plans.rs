@@ -125,7 +125,7 @@ impl TransferFacts<'_> {
         let plan = settled.rebalance(&after, n).map_err(|error| {
             let help = match error {
                 RebalanceError::TooFewMembers { .. } => {
-                    "; join nodes first, or lower N with `--replication`"
+                    "; join nodes first, or lower N with `--replication` and raise it again with the join"
                 }
                 _ => "",
             };
