@@ -69,7 +69,7 @@ stage() {
             name=${name#identity/}
         fi
         cat "$file" >"$staged/$1.${name//\//__}"
-    done < <(find -L "$2" -type f ! -name '.*' ! -name has-run -print0)
+    done < <(find -L "$2" -type f ! -name '.*' ! -name 'has-run*' -print0)
 }
 
 # This comes before any pod is staged, because a cluster's only first pod gets the new ones as seeds.

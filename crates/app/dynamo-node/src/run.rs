@@ -164,7 +164,7 @@ pub async fn serve<Stop: Future<Output = ()> + Send + 'static>(
     }
 
     let claimed = checked.stamp().claim(&settings.data).map_err(directory_error)?;
-    let format = DataFormat::begin(claimed, checked.format)?;
+    let mut format = DataFormat::begin(claimed, checked.format)?;
     let _identity_lock = marker.lock()?;
     let has_seeds = settings.seeds.iter().any(|seed| *seed != checked.announcement.address);
     // A cluster's only first member needs seeds once the cluster has grown. Its missing database is then
@@ -186,7 +186,10 @@ pub async fn serve<Stop: Future<Output = ()> + Send + 'static>(
     let queue = InputQueue::default();
     // Any node may be the home of a script's key, also one without a Redis listener.
     let interpreter = Arc::new(LuaInterpreter::new(clock));
-    let options = node_options(&settings, &queue, has_seeds, Some(interpreter));
+    let mut options = node_options(&settings, &queue, has_seeds, Some(interpreter));
+    let former_format = format.remember_in(marker.format_file());
+    // A disk that was reverted to a snapshot keeps its return window, because it may serve a rollback.
+    options.former_format = incomplete.then_some(former_format);
     let seed = u64::from_le_bytes(seed);
     let machine = Node::with_options(config, options, &recovered, clock.now(), seed)?;
     let replication = machine.replication();

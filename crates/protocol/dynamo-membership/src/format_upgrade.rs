@@ -37,6 +37,8 @@ pub struct FormatUpgrade {
     upgraded: BTreeSet<NodeId>,
     /// When this node started, or last knew of a member that is not in `upgraded`.
     quiet_since: Instant,
+    /// The formats up to this one have no return window.
+    used_before: Format,
 }
 
 impl FormatUpgrade {
@@ -49,7 +51,14 @@ impl FormatUpgrade {
             links: BTreeMap::new(),
             upgraded: BTreeSet::new(),
             quiet_since: now,
+            used_before: Format::FIRST,
         }
+    }
+
+    /// Skips the return window of the formats up to this one, because the node used it before it lost its
+    /// disk. They still need all members.
+    pub fn return_to(&mut self, format: Format) {
+        self.used_before = format;
     }
 
     /// The format that this node uses.
@@ -95,6 +104,9 @@ impl FormatUpgrade {
     /// How long the next format still waits, even if all members know it.
     #[must_use]
     pub fn remaining_window(&self, now: Instant) -> Duration {
+        if self.formats.in_use < self.used_before {
+            return Duration::ZERO;
+        }
         self.return_window.saturating_sub(now.saturating_since(self.quiet_since))
     }
 
@@ -167,6 +179,19 @@ mod tests {
         assert_eq!(upgrade.raise(at(100), SECOND), []);
         assert_eq!((upgrade.in_use(), upgrade.next()), (SECOND, None));
         assert_eq!(due(&mut upgrade, 1000), None, "there is no newer format");
+    }
+
+    #[test]
+    fn a_format_that_was_used_before_waits_only_for_the_members() {
+        let formats = Formats { in_use: Format::FIRST, newest: Format(3) };
+        let mut upgrade = FormatUpgrade::new(at(0), formats, WINDOW);
+        upgrade.return_to(SECOND);
+        upgrade.connected(NodeId(1), Format(3));
+        assert_eq!(due(&mut upgrade, 1), None);
+        upgrade.connected(NodeId(2), Format(3));
+        assert_eq!(due(&mut upgrade, 1), Some(SECOND));
+        upgrade.raise(at(1), SECOND);
+        assert_eq!(due(&mut upgrade, 2), None, "the next format has its window");
     }
 
     #[test]

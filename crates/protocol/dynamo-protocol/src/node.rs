@@ -223,6 +223,7 @@ impl Node {
             expect_members_at_seeds,
             settling_period,
             dial_time,
+            former_format,
             record_cache_bytes,
             collections,
             collection_bytes_max,
@@ -258,6 +259,9 @@ impl Node {
         }
         if let Some(time) = dial_time {
             self.membership.set_dial_time(time);
+        }
+        if let Some(format) = former_format {
+            self.membership.return_to_format(format);
         }
         let replica = &mut self.base.replica;
         if let Some(bytes_max) = record_cache_bytes {

@@ -7,6 +7,7 @@ use core::time::Duration;
 use dynamo_datatypes::Interpreter;
 use dynamo_repair::budget::RepairRates;
 use dynamo_replica::{CollectionSettings, LongWorkSettings};
+use dynamo_types::Format;
 
 /// The options of [`Node::with_options`](crate::Node::with_options). By default, each is `None` or `false`.
 ///
@@ -38,6 +39,9 @@ pub struct NodeOptions {
     /// settings or other decisions from its peers (protocol rule 14). With `None` it waits half a
     /// second, and only while a member that it knows is missing.
     pub dial_time: Option<Duration>,
+    /// The format that this node used before it lost its disk. If all nodes have lost theirs, the cluster starts
+    /// over in the format of its genesis. It then rises to this one without waiting for the return window.
+    pub former_format: Option<Format>,
     /// Caches recently used records of up to 4,000 bytes in about this much memory, at most 1 GiB. A
     /// get or put of such a record then needs no [`Effect::Load`](crate::Effect::Load).
     ///

@@ -1,8 +1,12 @@
 //! The format of a node's data: noted in the stamp of the data directory, and required of links.
+//!
+//! The newest format that the node has used is also noted next to its run marker, which outlasts the disk.
 
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
+use std::{fs, io};
 
-use dynamo_storage::{Claimed, DirectoryFormat, DirectoryLock, StampError, StorageEngine};
+use dynamo_storage::{Claimed, DirectoryFormat, DirectoryLock, StampError, StorageEngine, files};
 use dynamo_transport::Endpoint;
 use dynamo_types::Format;
 use thiserror::Error;
@@ -34,6 +38,8 @@ pub struct DataFormat {
     lock: DirectoryLock,
     /// Weak, so that the endpoint ends when the node stops.
     endpoint: Weak<Endpoint>,
+    /// The file that outlasts the data directory.
+    note: Option<PathBuf>,
 }
 
 impl DataFormat {
@@ -46,7 +52,12 @@ impl DataFormat {
             lock.set_format(directory_format(genesis))?;
         }
         check_known(lock.format())?;
-        Ok(Self { lock, endpoint: Weak::new() })
+        Ok(Self { lock, endpoint: Weak::new(), note: None })
+    }
+
+    /// Keeps the newest format that the node has ever used in this file, and returns that format.
+    pub fn remember_in(&mut self, file: PathBuf) -> Format {
+        note_format(self.note.insert(file), Format(self.lock.format().number))
     }
 
     /// The format in which the node stores and sends.
@@ -68,6 +79,9 @@ impl DataFormat {
             let error = error.as_ref();
             tracing::error!(error, %format, "this node cannot change its data to the cluster's format");
             dynamo_service::log_queue::flush_and_abort();
+        }
+        if let Some(file) = &self.note {
+            note_format(file, format);
         }
         if let Some(endpoint) = self.endpoint.upgrade() {
             endpoint.require_node_version(format.0);
@@ -96,6 +110,20 @@ pub fn check_known(format: &DirectoryFormat) -> Result<(), FormatError> {
         return Err(FormatError::Newer { format: format.number, program: format.program.clone() });
     }
     Ok(())
+}
+
+/// Returns the newer of this format and the file's. The file only shortens a wait, so a failure is just logged.
+fn note_format(file: &Path, format: Format) -> Format {
+    let warn = |error: io::Error| {
+        tracing::warn!(%error, file = %file.display(), "cannot use the note of this node's format");
+    };
+    match fs::read_to_string(file).and_then(|it| it.trim().parse().map_err(io::Error::other)) {
+        Ok(noted) if noted >= format.0 => return Format(noted),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => warn(error),
+        Ok(_) | Err(_) => {}
+    }
+    files::replace(file, format!("{}\n", format.0).as_bytes()).unwrap_or_else(warn);
+    format
 }
 
 fn directory_format(format: Format) -> DirectoryFormat {

@@ -21,6 +21,7 @@ use thiserror::Error;
 /// The name of the marker's file.
 pub const FILE: &str = "has-run";
 const LOCK: &str = "has-run.lock";
+const FORMAT: &str = "has-run.format";
 const FIRST_LINE: &str = "dynamo node has run 1";
 
 /// Why the marker cannot be used.
@@ -118,6 +119,12 @@ impl RunMarker {
     #[must_use]
     pub fn moved_to(self, directory: &Path) -> Self {
         Self { path: directory.join(FILE), former: Some(self.path), ..self }
+    }
+
+    /// The file for [`DataFormat::remember_in`](crate::formats::DataFormat::remember_in).
+    #[must_use]
+    pub fn format_file(&self) -> PathBuf {
+        self.path.with_file_name(FORMAT)
     }
 
     /// Whether this node has run before.

@@ -41,9 +41,13 @@ impl MembershipState {
         }
         let detail = alloc::format!(
             "{what} needs {since}, and the cluster uses {in_use}; upgrade all nodes, and wait \
-             until the format has risen"
+             for `timing.return_window`, or set that to 1s on one node"
         );
         Err(invalid(Invalid::Unsupported, detail))
+    }
+
+    pub(crate) fn return_to_format(&mut self, format: Format) {
+        self.formats.return_to(format);
     }
 
     pub(crate) fn may_ask(&self, node: NodeId, since: Format) -> bool {
