@@ -187,9 +187,9 @@ pub async fn serve<Stop: Future<Output = ()> + Send + 'static>(
     // Any node may be the home of a script's key, also one without a Redis listener.
     let interpreter = Arc::new(LuaInterpreter::new(clock));
     let mut options = node_options(&settings, &queue, has_seeds, Some(interpreter));
-    let former_format = format.remember_in(marker.format_file());
-    // A disk that was reverted to a snapshot keeps its return window, because it may serve a rollback.
-    options.former_format = incomplete.then_some(former_format);
+    // A node that has yet to find the other members would take itself for all of them, and rise alone.
+    let former_format = format.remember_in(marker.format_file(), has_run && incomplete);
+    options.former_format = former_format.filter(|_| !has_grown);
     let seed = u64::from_le_bytes(seed);
     let machine = Node::with_options(config, options, &recovered, clock.now(), seed)?;
     let replication = machine.replication();

@@ -78,7 +78,7 @@ pub(crate) struct Connection<S> {
     owed_bytes: usize,
     /// Ends the connection, if it is idle and has a timeout.
     idle_timer: Option<Pin<Box<Sleep>>>,
-    /// Set once the node is stopping, or the connection is displaced.
+    /// Set once the node is stopping, the connection is displaced, or its client must reconnect.
     drain: Option<Drain>,
     /// Limits how long a connection stays open without a regular slot.
     deadline: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
@@ -252,7 +252,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                         let reason = if self.slot.status().is_displaced() {
                             Error::displaced()
                         } else {
-                            Error::of_ask(AskError::Stopping, false)
+                            let reason = self.session.reason_to_reconnect();
+                            reason.unwrap_or_else(|| Error::of_ask(AskError::Stopping, false))
                         };
                         commands::receive_while_closing(&mut self.session, &request, reason)
                     }
@@ -279,7 +280,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 };
             self.pipeline.push(plan, envelope, &self.session);
             self.needs_input = self.is_between_requests();
-            if self.session.has_quit || self.needs_input && self.session.must_reconnect() {
+            if self.session.has_quit {
                 self.phase = Phase::Closing;
             }
         }
@@ -345,6 +346,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let has_room = |bytes| self.reply_room.fit(door, buffered + bytes);
         let (mut reply, version) =
             ready!(self.pipeline.poll_reply(cx, &mut self.allowance, has_room));
+        // Clients read their token and choose their node only when they connect. Closing after a successful
+        // handshake instead would make them reconnect for ever, without seeing the reason.
+        if matches!(reply, Reply::Error(_)) && self.session.reason_to_reconnect().is_some() {
+            self.drain.get_or_insert_default().has_refused = true;
+        }
         // go-redis repeats a whole pipeline if its first command is told to try again.
         if !self.pipeline.is_empty() || !self.is_between_requests() {
             reply = reply.without_retry();

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use dynamo_config::access::{Credential, Permission};
 use dynamo_service::audit::{Entry, Occasion};
 use dynamo_service::connections::Slot;
+use dynamo_service::input::AskError;
 use dynamo_service::problem::ProblemKind;
 use dynamo_service::tenants::Tenant;
 use dynamo_types::Bucket;
@@ -21,6 +22,7 @@ use crate::transaction::Transaction;
 
 /// The user that clients name if they have only a password.
 const DEFAULT_USER: &[u8] = b"default";
+const AUTHENTICATION_REQUIRED: &str = "Authentication required.";
 
 /// The state of one client.
 pub(crate) struct Session {
@@ -103,10 +105,13 @@ impl Session {
         self.credential.is_none()
     }
 
-    /// Whether all further commands would fail, because the token was withdrawn or the node was removed. Clients
-    /// read their token and choose their server only when they connect, so the connection must close.
-    pub(crate) fn must_reconnect(&self) -> bool {
-        self.has_shown_token && self.is_anonymous() || self.shared.node.is_removed()
+    /// The error of all further commands, if the token was withdrawn or the node was removed.
+    pub(crate) fn reason_to_reconnect(&self) -> Option<Error> {
+        if self.has_shown_token && self.is_anonymous() {
+            let (text, kind) = (AUTHENTICATION_REQUIRED.into(), ProblemKind::Unauthorized);
+            return Some(Error { code: "NOAUTH", text, kind });
+        }
+        self.shared.node.is_removed().then(|| Error::of_ask(AskError::Removed, false))
     }
 
     /// Applies what a reload has changed about the client's token.
@@ -147,8 +152,7 @@ impl Session {
 
     /// The client's credential, which every command but the handshake needs.
     pub(crate) fn credential(&self, command: &str) -> Result<&Credential, Error> {
-        let refusal =
-            || self.refuse(command, None, "NOAUTH", "Authentication required.".to_owned());
+        let refusal = || self.refuse(command, None, "NOAUTH", AUTHENTICATION_REQUIRED.to_owned());
         self.credential.as_deref().ok_or_else(refusal)
     }
 

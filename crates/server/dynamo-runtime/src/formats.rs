@@ -1,6 +1,6 @@
 //! The format of a node's data: noted in the stamp of the data directory, and required of links.
 //!
-//! The newest format that the node has used is also noted next to its run marker, which outlasts the disk.
+//! It is also noted next to the run marker, which outlasts the disk.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -55,9 +55,16 @@ impl DataFormat {
         Ok(Self { lock, endpoint: Weak::new(), note: None })
     }
 
-    /// Keeps the newest format that the node has ever used in this file, and returns that format.
-    pub fn remember_in(&mut self, file: PathBuf) -> Format {
-        note_format(self.note.insert(file), Format(self.lock.format().number))
+    /// Keeps the node's format in this file from now on. If the node has lost data, returns the format that it had.
+    /// Otherwise the disk is right, even if it is older: a reverted snapshot may serve a rollback.
+    pub fn remember_in(&mut self, file: PathBuf, has_lost_data: bool) -> Option<Format> {
+        let (noted, in_use) = (read_note(&file), self.in_use());
+        let former = noted.filter(|noted| has_lost_data && *noted > in_use);
+        if former.is_none() && noted != Some(in_use) {
+            write_note(&file, in_use);
+        }
+        self.note = Some(file);
+        former
     }
 
     /// The format in which the node stores and sends.
@@ -81,7 +88,7 @@ impl DataFormat {
             dynamo_service::log_queue::flush_and_abort();
         }
         if let Some(file) = &self.note {
-            note_format(file, format);
+            write_note(file, format);
         }
         if let Some(endpoint) = self.endpoint.upgrade() {
             endpoint.require_node_version(format.0);
@@ -112,18 +119,20 @@ pub fn check_known(format: &DirectoryFormat) -> Result<(), FormatError> {
     Ok(())
 }
 
-/// Returns the newer of this format and the file's. The file only shortens a wait, so a failure is just logged.
-fn note_format(file: &Path, format: Format) -> Format {
-    let warn = |error: io::Error| {
-        tracing::warn!(%error, file = %file.display(), "cannot use the note of this node's format");
-    };
+/// The note only shortens a wait, so a failure to read or write it is just logged.
+fn read_note(file: &Path) -> Option<Format> {
     match fs::read_to_string(file).and_then(|it| it.trim().parse().map_err(io::Error::other)) {
-        Ok(noted) if noted >= format.0 => return Format(noted),
-        Err(error) if error.kind() != io::ErrorKind::NotFound => warn(error),
-        Ok(_) | Err(_) => {}
+        Ok(number) => return Some(Format(number)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => tracing::warn!(%error, "cannot read {}", file.display()),
     }
-    files::replace(file, format!("{}\n", format.0).as_bytes()).unwrap_or_else(warn);
-    format
+    None
+}
+
+fn write_note(file: &Path, format: Format) {
+    if let Err(error) = files::replace(file, format!("{}\n", format.0).as_bytes()) {
+        tracing::warn!(%error, "cannot write {}", file.display());
+    }
 }
 
 fn directory_format(format: Format) -> DirectoryFormat {

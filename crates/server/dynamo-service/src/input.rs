@@ -307,7 +307,7 @@ impl NodeHandle {
         }
     }
 
-    /// Whether the node was removed from the cluster. Listeners then close each connection after its replies, so
+    /// Whether the node was removed from the cluster. Listeners then close their connections, so
     /// that a load balancer can move the client to a member.
     #[must_use]
     pub fn is_removed(&self) -> bool {

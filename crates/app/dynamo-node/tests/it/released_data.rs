@@ -344,8 +344,8 @@ fn assert_lock_continues(cluster: &Cluster) {
 #[test]
 fn an_upgraded_cluster_that_loses_all_disks_returns_to_its_format_without_the_window() {
     let mut cluster = restore(&FORMAT_6);
-    let rises = |cluster: &Cluster| {
-        (1..=4).for_each(|number| _ = cluster.wait(number, "listening", |_| true));
+    let rises = |cluster: &mut Cluster| {
+        (1..=4).for_each(|number| cluster.wait(number, "listening", |_| true));
         let is_newest = |at| cluster.metric(at, "dynamo_format") == u64::from(Format::NEWEST.0);
         until("all nodes use the newest format", || (1..=4).all(is_newest));
     };
@@ -353,13 +353,13 @@ fn an_upgraded_cluster_that_loses_all_disks_returns_to_its_format_without_the_wi
     let mut impatient = cluster.command(4);
     impatient.env("DYNAMO_TIMING_RETURN_WINDOW", "1s");
     cluster.run_command(4, impatient);
-    rises(&cluster);
+    rises(&mut cluster);
     for number in 1..=4 {
         assert!(cluster.terminate(number).success());
         fs::remove_dir_all(cluster.path(&format!("node-{number}/data"))).unwrap();
     }
     (1..=4).for_each(|number| cluster.run(number));
-    rises(&cluster);
+    rises(&mut cluster);
 }
 
 #[test]

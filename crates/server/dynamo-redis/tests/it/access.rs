@@ -62,11 +62,13 @@ async fn a_reload_reaches_the_next_command_of_an_open_connection() {
 }
 
 #[tokio::test]
-async fn a_removed_node_answers_what_it_has_read_and_then_closes_the_connection() {
-    let stage = start_serving(|_| {});
+async fn a_removed_node_closes_a_connection_once_it_has_refused_a_command() {
+    let (stage, mut node) = crate::stage::start(|_| {});
     let mut client = stage.connect().await;
-    client.check("PING|", "+PONG|").await;
     stage.standing.note_removal();
-    client.check("PING|PING|", "+PONG|+PONG|").await;
+    client.check("PING|", "+PONG|").await;
+    client.send("GET k|").await;
+    node.next().await.fail(dynamo_messages::Failure::Overloaded { retry_after_ms: 1 });
+    client.expect("-TRYAGAIN overloaded (this node was removed").await;
     assert_eq!(client.drain().await, 0);
 }
