@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::thread;
+use std::{env, thread};
 
 use anyhow::{Context, Result, ensure};
 use cargo_metadata::MetadataCommand;
@@ -136,9 +136,10 @@ opt-level = 2
             cargo.env_remove(name);
         }
         cargo.env("CARGO_TARGET_DIR", self.target());
-        if !self.cxx_flags.is_empty() {
-            cargo.env("CXXFLAGS", self.cxx_flags);
-        }
+        // Without processor flags, those of the environment apply.
+        let inherited = env::var("CXXFLAGS").ok().filter(|_| self.cxx_flags.is_empty());
+        let flags = inherited.as_deref().unwrap_or(self.cxx_flags);
+        cargo.env("CXXFLAGS", format!("{flags} {}", large_units::CXX_FLAG));
         cargo
     }
 }

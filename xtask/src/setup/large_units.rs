@@ -18,6 +18,10 @@ pub(super) const UNITS: usize = 6;
 /// The start of the units' names, and of the names of their object files.
 pub(super) const UNIT_PREFIX: &str = "large-unit-";
 
+/// GCC 16 guesses the targets of virtual calls, and calls them directly. The linker would then need functions of
+/// the features that are [left out](LEFT_OUT).
+pub(super) const CXX_FLAG: &str = "-fno-devirtualize-speculatively";
+
 /// The binding's list of sources, one a line, relative to [`SOURCES`].
 const LIST: &str = "rocksdb_lib_sources.txt";
 /// The binding's folder of RocksDB's own tree.
