@@ -182,7 +182,7 @@ pub async fn restore(client: &Client, options: &RestoreOptions) -> anyhow::Resul
     ensure!(
         counts.refused_buckets.is_empty(),
         "left out {} whose settings were refused; fix that, or restore only the objects with \
-         --keep-settings{remedy}",
+         the role write and --keep-settings{remedy}",
         counted(counts.refused_buckets.len(), "bucket")
     );
     ensure!(

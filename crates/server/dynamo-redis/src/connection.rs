@@ -346,9 +346,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let has_room = |bytes| self.reply_room.fit(door, buffered + bytes);
         let (mut reply, version) =
             ready!(self.pipeline.poll_reply(cx, &mut self.allowance, has_room));
-        // Clients read their token and choose their node only when they connect. Closing after a successful
-        // handshake instead would make them reconnect for ever, without seeing the reason.
-        if matches!(reply, Reply::Error(_)) && self.session.reason_to_reconnect().is_some() {
+        // Clients read their token and choose their node only when they connect. Closing after any other
+        // reply, such as one of the handshake, would make them reconnect for ever without seeing the reason.
+        if let Reply::Error(error) = &reply
+            && self.session.reason_to_reconnect().is_some_and(|it| it.kind == error.kind)
+        {
             self.drain.get_or_insert_default().has_refused = true;
         }
         // go-redis repeats a whole pipeline if its first command is told to try again.

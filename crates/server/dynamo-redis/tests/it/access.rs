@@ -66,6 +66,8 @@ async fn a_removed_node_closes_a_connection_once_it_has_refused_a_command() {
     let (stage, mut node) = crate::stage::start(|_| {});
     let mut client = stage.connect().await;
     stage.standing.note_removal();
+    // The handshake of node-redis has a command that this server lacks.
+    client.check("CLIENT MAINT_NOTIFICATIONS ON|", "-ERR unknown").await;
     client.check("PING|", "+PONG|").await;
     client.send("GET k|").await;
     node.next().await.fail(dynamo_messages::Failure::Overloaded { retry_after_ms: 1 });
