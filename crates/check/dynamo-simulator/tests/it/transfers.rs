@@ -349,7 +349,7 @@ fn under_load_a_transfer_sends_no_more_records_than_planned() {
     let (still, written) = (keys("still", 1_000), keys("written", 200));
     put_all(&mut script, &hosts[..3], &still);
     let mut chains = Chains::begin(&mut script, hosts[0], &written, Options::default());
-    script.wait(Duration::from_secs(30));
+    script.wait(Duration::from_secs(32));
     for change in [join(new), leave(hosts[1])] {
         let rows = |script: &Script| hosts.iter().map(|host| script.object_rows(*host)).collect();
         let (before, sent_before): (Vec<usize>, u64) = (rows(&script), script.records_sent());
