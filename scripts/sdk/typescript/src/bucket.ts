@@ -260,7 +260,8 @@ export class Bucket<T> extends Keyspace<Found, Entry<T>> {
         const value = await change(merged(entry, merge));
         const basis = this.isLinearizable ? { onlyIf: entry } : { context: entry.context };
         // Without `never`, the bucket's default expiry would apply to a value that had none.
-        const none = entry.siblings.length && (ttlMs ?? undefined) === undefined ? "never" : undefined;
+        const none =
+          entry.siblings.length && (ttlMs ?? undefined) === undefined ? "never" : undefined;
         const expiresAt = keepTtl ? (entry.expiresAt?.toISOString() ?? none) : undefined;
         try {
           const expiry = expiresAt ? { expiresAt } : { ttlMs };
