@@ -24,7 +24,7 @@ use crate::target::{self, Query};
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, expecting = r#"an object such as {"fields": ["city", "age"]}"#)]
-struct NewIndex {
+struct IndexDefinition {
     /// Dotted paths such as `address.city`. One may end in `[]`, which indexes each element of an array.
     #[schema(min_items = 1, max_items = 3)]
     fields: Vec<String>,
@@ -87,7 +87,7 @@ pub(crate) async fn check(
 #[utoipa::path(
     put, path = "/v1/buckets/{bucket}/indexes/{index}", operation_id = "create_index", tag = "indexes",
     params(InPlainBucket, OfIndex),
-    request_body(content = NewIndex, example = json!({"fields": ["city", "age"]})),
+    request_body(content = IndexDefinition, example = json!({"fields": ["city", "age"]})),
     responses(
         (status = 200, description = "A majority has stored the definition.", body = Indexes),
         (status = 409, description = "The index exists with other fields."),
@@ -101,7 +101,7 @@ pub(crate) async fn create(
     Query::parse(request.uri().query())?.finish()?;
     let bytes = body::receive(&state, request, SETTINGS_BYTES_MAX).await?;
     let invalid = |detail: String| Problem::new(ProblemKind::InvalidSettings, detail);
-    let NewIndex { fields } = body::parse_json(&bytes).map_err(invalid)?;
+    let IndexDefinition { fields } = body::parse_json(&bytes).map_err(invalid)?;
     Definition::new(&fields).map_err(|error| invalid(error.to_string()))?;
     respond(&state, StoreRequest::PutIndex(Index::new(bucket, name, fields))).await
 }
