@@ -49,8 +49,21 @@ if grep 'not found' <<<"$needed" >&2; then
     exit 1
 fi
 for library in $(grep --only-matching '/[^ ]* (0x' <<<"$needed" | cut -d ' ' -f 1 | sort -u); do
-    install -D --mode=755 "$library" "$root$library"
-    packages=$(package_of "$library")
+    if packages=$(package_of "$library" 2>/dev/null); then
+        install -D --mode=755 "$library" "$root$library"
+    else
+        # A GCC that dpkg did not install has its own runtime, under the same licence as Debian's.
+        case ${library##*/} in
+        libgcc_s.so.1) packages=libgcc-s1 ;;
+        libstdc++.so.6) packages=libstdc++6 ;;
+        *)
+            echo "cannot make the image: no package has $library and its licence; build the Dockerfile instead" >&2
+            exit 1
+            ;;
+        esac
+        # The image has no ld.so.cache, so the loader searches only its default directories.
+        install -D --mode=755 --target-directory="$root/usr/lib" "$library"
+    fi
     for package in $packages; do
         copy_licence "$package"
     done
