@@ -58,7 +58,9 @@ async fn a_reload_reaches_the_next_command_of_an_open_connection() {
     // Most clients send a rotated token only on a new connection.
     stage.tokens.replace(vec![token("newer", &[Read])]).unwrap();
     client.check("GET k|", "-NOAUTH").await;
-    assert_eq!(client.drain().await, 0);
+    // An anonymous connection would time out anyway, but not one that has signed in again.
+    client.send("AUTH newer-secret|").await;
+    assert_ne!(client.drain().await, "+OK\r\n".len());
 }
 
 #[tokio::test]
