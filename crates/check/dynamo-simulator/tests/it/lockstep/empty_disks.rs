@@ -225,35 +225,17 @@ fn a_single_node_keeps_its_settings_available_with_seeds_and_after_force() {
     assert!(matches!(reply.plain(), Reply::Bucket { version: 1, .. }), "{reply:?}");
 }
 
-#[test]
-fn two_empty_nodes_do_not_confirm_each_others_settings() {
-    for nodes in [3, 5] {
-        let mut script = Script::lockstep(nodes, 3);
-        enable_feed(&mut script);
-        let settings = script.request(node(1), Request::ListBuckets);
-        let empty = [node(1), node(2)];
-        script.split(&empty, true);
-        script.lose_disks(&empty);
-        script.wait(MINUTE);
-        assert_refuses_settings(&mut script);
-
-        script.split(&empty, false);
-        script.wait(10 * SECOND);
-        for host in empty {
-            assert_eq!(script.request(host, Request::ListBuckets), settings);
-        }
-    }
-}
-
-#[test]
-fn a_node_that_waits_to_join_does_not_confirm_lost_settings() {
-    let mut script = with_spares(1);
+/// Partitions some nodes from the others, and empties their disks. Node 1 must refuse requests about settings until the
+/// network heals, and all of them must then have the real settings.
+fn assert_settings_survive(mut script: Script, wiped: &[HostIndex], new: &[HostIndex]) {
     enable_feed(&mut script);
     let settings = script.request(node(1), Request::ListBuckets);
-    let empty = [node(1), node(3), node(4)];
+    let empty = [wiped, new].concat();
     script.split(&empty, true);
-    script.lose_disks(&[node(1), node(3)]);
-    script.lose_disk_unnoticed(node(4));
+    script.lose_disks(wiped);
+    for host in new {
+        script.lose_disk_unnoticed(*host);
+    }
     script.wait(MINUTE);
     assert_refuses_settings(&mut script);
 
@@ -262,6 +244,18 @@ fn a_node_that_waits_to_join_does_not_confirm_lost_settings() {
     for host in empty {
         assert_eq!(script.request(host, Request::ListBuckets), settings);
     }
+}
+
+#[test]
+fn two_empty_nodes_do_not_confirm_each_others_settings() {
+    for nodes in [3, 5] {
+        assert_settings_survive(Script::lockstep(nodes, 3), &[node(1), node(2)], &[]);
+    }
+}
+
+#[test]
+fn a_node_that_waits_to_join_does_not_confirm_lost_settings() {
+    assert_settings_survive(with_spares(1), &[node(1), node(3)], &[node(4)]);
 }
 
 #[test]
