@@ -108,7 +108,7 @@ impl ObjectError {
         }
     }
 
-    /// Whether the client's role forbids all writes. Nodes have no failure of its own for that, so the text decides.
+    /// Whether the client's role forbids all writes. The protocol has no error code for this, so the message decides.
     pub fn is_forbidden(&self) -> bool {
         matches!(self.of_write(), Some(PutError::Invalid { detail, .. }) if detail.contains("needs a certificate of role"))
     }

@@ -187,8 +187,8 @@ pub async fn serve<Stop: Future<Output = ()> + Send + 'static>(
     // Any node may be the home of a script's key, also one without a Redis listener.
     let interpreter = Arc::new(LuaInterpreter::new(clock));
     let mut options = node_options(&settings, &queue, has_seeds, Some(interpreter));
-    // A node that has yet to find the other members would take itself for all of them, and rise alone.
     let former_format = format.remember_in(marker.format_file(), has_run && incomplete);
+    // The first node of a grown cluster knows no other member yet, and would raise the format alone.
     options.former_format = former_format.filter(|_| !has_grown);
     let seed = u64::from_le_bytes(seed);
     let machine = Node::with_options(config, options, &recovered, clock.now(), seed)?;

@@ -213,7 +213,7 @@ impl Partition {
     /// Bounds the horizon by the number of records. The replaced versions of a key that is never deleted
     /// would otherwise stay as gaps between the collected versions of other keys. Call it before a checkpoint.
     ///
-    /// Fewer gaps stay open, because a version outside the horizon is accepted again if its row is silently lost.
+    /// Below that bound the gaps stay open, because a silently lost version is accepted again only outside the horizon.
     pub(super) fn close_horizon_gaps(&mut self) {
         let gaps_max = self.counted.records as usize + SPARE_GAPS_MAX;
         let intervals = self.clock.horizon.interval_count();
