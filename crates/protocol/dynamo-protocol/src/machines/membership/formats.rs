@@ -41,7 +41,8 @@ impl MembershipState {
         }
         let detail = alloc::format!(
             "{what} needs {since}, and the cluster uses {in_use}; upgrade all nodes, and wait \
-             for `timing.return_window`, or set that to 1s on one node"
+             for `timing.return_window`, or set that to 1s on one node until the format has changed \
+             (after the change, no node can return to its older release)"
         );
         Err(invalid(Invalid::Unsupported, detail))
     }

@@ -35,13 +35,8 @@ impl TransferFacts<'_> {
                           of copies; name the number that all shall have, with `--replication`";
             return Err(invalid(Invalid::Change, detail.into()));
         };
-        let format = self.membership.format();
-        if self.changes_replication(n) && format < RESIZING_FROM {
-            let detail = format!(
-                "changing N needs {RESIZING_FROM}, and the cluster uses {format}; upgrade all nodes, and \
-                 wait for `timing.return_window`, or set that to 1s on one node"
-            );
-            return Err(invalid(Invalid::Unsupported, detail));
+        if self.changes_replication(n) {
+            self.membership.require(RESIZING_FROM, "changing N")?;
         }
         Ok(n)
     }
