@@ -3,7 +3,7 @@
 //! The file is also the only record of a series outside its destination, so the next run reads it.
 
 use std::fmt::Write as _;
-use std::path::{Path, absolute};
+use std::path::{Path, PathBuf, absolute};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -42,11 +42,17 @@ impl LastSuccess {
         Ok(success.map(|(label, _)| Self { label: label.to_owned(), number }))
     }
 
-    /// Ignores trailing slashes, and resolves a relative path from the current directory.
+    /// Recognises the same directory under another spelling of its path.
     pub(super) fn is_at(&self, destination: &Location) -> bool {
-        let resolve = |text: &str| absolute(text).unwrap_or_else(|_| text.into());
         resolve(&self.label) == resolve(&label(&destination.to_string()))
     }
+}
+
+/// Makes a path absolute, and resolves `..` and symbolic links in the part of it that exists.
+fn resolve(text: &str) -> PathBuf {
+    let path = absolute(text).unwrap_or_else(|_| text.into());
+    let from = |known: &Path| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?));
+    path.ancestors().find_map(from).unwrap_or(path)
 }
 
 /// Creates a missing file with the time 0, so that a schedule that never succeeds raises the alert too.
@@ -103,5 +109,15 @@ mod tests {
         let last = LastSuccess { label, number: None };
         let is_at = |path: &str| last.is_at(&Location::parse(path.into()).unwrap());
         assert!(is_at("series") && is_at("./series/") && !is_at("other"));
+        assert!(is_at("src/../series"));
+    }
+
+    #[test]
+    fn a_missing_destination_is_recognised_through_a_symbolic_link() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink(dir.path(), dir.path().join("link")).unwrap();
+        let label = dir.path().join("series").display().to_string();
+        let destination = Location::parse(dir.path().join("link/series").into()).unwrap();
+        assert!(LastSuccess { label, number: None }.is_at(&destination));
     }
 }
