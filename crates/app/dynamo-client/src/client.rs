@@ -551,7 +551,8 @@ impl Client {
         for ((node, _), _) in able.into_iter().zip(0..self.inner.attempts_max) {
             match self.describe(request.clone(), Some(node)).await {
                 Ok(reply) => return Ok(Some(reply)),
-                Err(error) => outcome = Err(error),
+                // The first node is the best informed, so its error is the one to report.
+                Err(error) => outcome = outcome.and(Err(error)),
             }
         }
         outcome

@@ -17,6 +17,18 @@ use crate::words::{clause, count, list};
 const TOGETHER_SECONDS: u64 = 10;
 
 impl Judge<'_> {
+    /// The only finding of a removed node: the members that do not answer it are not down.
+    pub(crate) fn node_removed(&self) -> Option<Finding> {
+        self.facts.is_own_removed().then(|| Finding {
+            level: Level::Look,
+            kind: "node_removed",
+            title: format!("{} was removed from the cluster", self.facts.name(self.facts.own)),
+            detail: "It can be stopped for good. Ask a member about the cluster's health.".into(),
+            since: None,
+            commands: Vec::new(),
+        })
+    }
+
     pub(crate) fn network_cut(&self) -> Option<Finding> {
         let beyond = self.beyond_cut();
         let (side, all) = (self.side(), self.admitted().count());

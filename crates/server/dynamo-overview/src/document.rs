@@ -143,6 +143,11 @@ impl Overview {
         now < self.facts.asked_at + Duration::from_secs(self.refresh_seconds) / rounds
     }
 
+    /// Whether the answering node was removed, so that it knows nothing about the members' state.
+    pub fn is_of_removed_node(&self) -> bool {
+        self.facts.is_own_removed()
+    }
+
     /// The overview with the time that has passed since the members were asked.
     pub fn aged(&self, now: Instant) -> AgedOverview<'_> {
         AgedOverview {
@@ -153,6 +158,9 @@ impl Overview {
 }
 
 fn pending(facts: &Facts, summary: &Summary, findings: &[Finding]) -> Vec<String> {
+    if facts.is_own_removed() {
+        return vec![format!("{} was removed, so a member must answer", facts.name(facts.own))];
+    }
     let joining = MemberStatus::Joining.name();
     let absent = summary.names(|n| !n.is_up() && (n.state != joining || n.partitions > 0));
     let unlinked = summary.names(|node| {
@@ -161,11 +169,7 @@ fn pending(facts: &Facts, summary: &Summary, findings: &[Finding]) -> Vec<String
     let incomplete = facts.reporting(|figures| figures.incomplete_partitions.count > 0);
     // A node that stops before it is removed stays a leaving member, for which all others wait.
     let leaving = summary.names(|node| node.state == MemberStatus::Leaving.name());
-    let own = facts.members.iter().filter(|member| member.id == facts.own);
-    let removed =
-        own.filter(|own| own.status == MemberStatus::Removed).map(|own| own.name.as_str());
     let reasons = [
-        (removed.collect(), "was removed, so a member must answer", "were removed"),
         (absent, "is not up", "are not up"),
         (leaving, "is still leaving", "are still leaving"),
         (unlinked, "lacks a link", "lack links"),
@@ -182,7 +186,7 @@ fn pending(facts: &Facts, summary: &Summary, findings: &[Finding]) -> Vec<String
             "still build indexes",
         ),
         (
-            facts.reporting(|f| f.uncompared_partitions > 0),
+            facts.reporting(|f| f.uncompared_partitions > 0 || f.has_unverified_feeds),
             "still compares its copies",
             "still compare their copies",
         ),

@@ -116,6 +116,11 @@ impl Facts {
         figures.copy_refusal.as_ref()
     }
 
+    /// Whether the answering node was removed. The members then ignore its questions.
+    pub(crate) fn is_own_removed(&self) -> bool {
+        self.members.iter().any(|it| it.id == self.own && it.status == MemberStatus::Removed)
+    }
+
     /// A member's name; its id if it is unknown.
     pub fn name(&self, id: NodeId) -> String {
         let member = self.members.iter().find(|member| member.id == id);

@@ -65,6 +65,8 @@ pub struct Figures {
     pub forgotten_promises: PartitionSet,
     /// Partitions that the member has not compared with another replica since their link came up.
     pub uncompared_partitions: u64,
+    /// Whether cursors of change feeds may still count a lost log. Release 0.1.5 and earlier ones do not report this.
+    pub has_unverified_feeds: bool,
     pub unsettled_partitions: Backlog,
     /// Partitions whose transfer the member keeps starting again.
     pub restarting_transfers: u64,

@@ -71,7 +71,7 @@ pub(crate) struct Judge<'a> {
 impl Judge<'_> {
     /// At most one finding of each kind, the worst first.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        if let Some(finding) = copies::refused_as_copy(self.facts) {
+        if let Some(finding) = copies::refused_as_copy(self.facts).or_else(|| self.node_removed()) {
             return vec![finding];
         }
         let findings = [

@@ -437,6 +437,7 @@ fn work_in_progress_is_no_finding_but_holds_up_a_rolling_restart() {
         figures(facts, 2).unlinked = [(6, 1)].into();
         figures(facts, 3).hints = [(6, Backlog { count: 4, stalled_seconds: 1 })].into();
         figures(facts, 6).incomplete_partitions.count = 9;
+        figures(facts, 4).has_unverified_feeds = true;
         figures(facts, 5).uncompared_partitions = 1;
         facts.transfers.push(TransferView {
             partition: PartitionId(0),
@@ -452,7 +453,7 @@ fn work_in_progress_is_no_finding_but_holds_up_a_rolling_restart() {
     assert_eq!(
         overview.pending.join("; "),
         "node-6 lacks a link; node-3 keeps writes for others; node-6 still fills partitions; \
-         node-5 still compares its copies; 1 partition in transfer"
+         node-4 and node-5 still compare their copies; 1 partition in transfer"
     );
     let transfer = &overview.summary.transfers[0];
     assert_eq!((&*transfer.from.concat(), &*transfer.to), ("node-3", "node-4"));

@@ -22,7 +22,7 @@ use std::time::Duration;
 use dynamo_activity::KeyTracker;
 use dynamo_config::settings::Settings;
 use dynamo_membership::{Liveness, MemberStatus};
-use dynamo_messages::{PeerMessage, Reply};
+use dynamo_messages::{Failure, Invalid, PeerMessage, Reply};
 use dynamo_overview::Overview;
 use dynamo_overview::advice::Tools;
 use dynamo_overview::facts::{Facts, Member, Needs, Resizing, Time};
@@ -31,6 +31,7 @@ use dynamo_overview::timeline::Timeline;
 use dynamo_overview::words::{natural_order, readable};
 use dynamo_protocol::Node;
 use dynamo_service::SharedExpiries;
+use dynamo_service::input::AskError;
 use dynamo_service::metrics::Outcome;
 use dynamo_storage::{Backlog, StorageEngine};
 use dynamo_types::{Format, Instant, NodeId, Now, WallTime};
@@ -329,6 +330,7 @@ impl Survey {
             forgotten_promises: shell.node.forgotten_promises().collect(),
             restarting_transfers: shell.node.restarting_transfers() as u64,
             uncompared_partitions: shell.node.uncompared_partitions() as u64,
+            has_unverified_feeds: shell.node.has_unverified_feeds(),
             settling_overdue_seconds: overdue.as_secs(),
             zones: crate::zones::views(self.own, shell.node, shell.links),
             hint_bytes: shell.node.hint_bytes(),
@@ -471,6 +473,12 @@ impl Shell<'_> {
             Viewer::Task(answer) => {
                 let is_lost = answer.send(overview.cloned()).is_err();
                 self.links.counters.replies_lost += u64::from(is_lost);
+            }
+            // The members ignore a removed node's questions. A refusal makes the client ask one of them.
+            Viewer::Native(call) if overview.is_some_and(|it| it.is_of_removed_node()) => {
+                let detail = AskError::Removed.to_string();
+                let refusal = Failure::Invalid { reason: Invalid::Change, detail };
+                self.native.reply(self.links, call, Reply::Failed(refusal));
             }
             Viewer::Native(call) => {
                 let reply = overview.map_or_else(native::overloaded, |overview| {

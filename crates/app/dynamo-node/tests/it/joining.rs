@@ -1,10 +1,12 @@
 //! Nodes that join and leave, as real processes.
 
+use dynamo_messages::{Failure, Reply, Request};
 use serde_json::{Value, json};
 
 use crate::backups::dynamo;
 use crate::cluster::{Cluster, make, try_get, until};
 use crate::http_client::{get, request};
+use crate::native_clients::NativeClient;
 
 fn post(cluster: &Cluster, at: usize, target: &str, body: &Value) -> Value {
     let body = body.to_string();
@@ -105,6 +107,20 @@ fn n_grows_from_one_to_three_and_shrinks_again_and_a_bucket_keeps_its_meaning() 
     run(&cluster, "cluster commit --yes --replication 1");
     assert_eq!(quorums(&cluster, 1), json!([1, 1]));
     ["old", "new"].into_iter().for_each(|key| check(&cluster, 1, key));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_node_reports_no_outage() {
+    let cluster = Cluster::start(4);
+    change(&cluster, 2, &json!([{ "leave": "node-1" }]));
+    let findings = || get(cluster.http(1), "/v1/overview").json()["findings"].clone();
+    until("it judges itself removed", || findings()[0]["kind"] == "node_removed");
+    assert_eq!(findings().as_array().unwrap().len(), 1);
+
+    let mut client = NativeClient::of_role(&cluster, "admin").await;
+    let reply = client.ask(1, Request::Overview).await;
+    assert!(matches!(reply, Reply::Failed(Failure::Invalid { .. })), "{reply:?}");
+    client.close().await;
 }
 
 #[test]

@@ -120,6 +120,17 @@ impl AntiEntropyState {
         Some(now.saturating_since(self.machine.verified_until(partition)?))
     }
 
+    /// Whether every copy is complete, and has been compared with all other replicas after `since`.
+    /// `None` stands for the present turn.
+    pub(crate) fn has_verified_since(&self, base: &Base, since: Option<Instant>) -> bool {
+        let (copies, Some(since)) = (&base.replica.copies, since) else { return false };
+        copies.own_partitions().iter().all(|id| {
+            let verified = self.machine.verified_until(*id);
+            copies.is_complete(*id)
+                && verified.map_or_else(|| copies.others_of(*id).is_empty(), |at| at > since)
+        })
+    }
+
     /// See [`Algorithm::verified_with`].
     pub(crate) fn verified_with(&self, node: NodeId) -> Option<Instant> {
         self.machine.verified_with(node)

@@ -446,6 +446,14 @@ impl Node {
         self.anti_entropy.uncompared_partitions()
     }
 
+    /// Whether a change feed still needs a comparison of this node's copies, before its cursors stop counting a
+    /// lost log.
+    #[must_use]
+    pub fn has_unverified_feeds(&self) -> bool {
+        let logs = &self.base.replica.logs;
+        !logs.is_empty() && !self.anti_entropy.has_verified_since(&self.base, logs.all_doubted_at())
+    }
+
     /// Whether this node has caught up with the replicas that it reaches. It has tried its peers and reaches
     /// one, all its copies and indexes count in quorums, and it has compared them with each connected replica.
     #[must_use]

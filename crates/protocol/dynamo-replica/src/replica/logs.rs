@@ -212,6 +212,11 @@ impl Logs {
         self.doubted_at = None;
     }
 
+    /// Like [`doubted_at`](Self::doubted_at), but for all logs, and without the entries that outlived their retention.
+    pub fn all_doubted_at(&self) -> Option<Instant> {
+        self.doubted_at
+    }
+
     /// Exchanges that began after this time make up for all that the bucket's log has lost.
     pub fn doubted_at(&self, bucket: &Bucket) -> Option<Instant> {
         Some(self.doubted_at?.max(self.by_bucket.get(bucket)?.trimmed_at()))

@@ -206,6 +206,22 @@ fn a_join_a_leave_and_lost_disks_in_turn_replay_nothing() {
 }
 
 #[test]
+fn a_cursor_forgets_a_lost_disk_as_soon_as_no_node_reports_unverified_feeds() {
+    let mut script = Script::lockstep(3, 3);
+    let mut follower = Follower::new(&mut script);
+    for lost in [node(2), node(3)] {
+        script.lose_disks(&[lost]);
+        let is_refilled = |script: &Script| script.runs(lost) && script.node(lost).has_caught_up();
+        assert!(script.wait_for(AT_REST, milliseconds(100), is_refilled));
+        let is_verified =
+            |script: &Script| (1..=3).all(|it| !script.node(node(it)).has_unverified_feeds());
+        assert!(script.wait_for(MINUTE, milliseconds(100), is_verified));
+        let pages = [(); 3].map(|()| follower.read(&mut script, node(1)));
+        assert_eq!((pages[0].1, pages[2].1), (1, 0));
+    }
+}
+
+#[test]
 pub(crate) fn two_lost_logs_end_a_cursor_that_has_not_caught_up_between_them() {
     let mut script = Script::lockstep(3, 3);
     let mut follower = Follower::new(&mut script);

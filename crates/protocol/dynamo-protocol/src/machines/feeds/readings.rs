@@ -8,7 +8,7 @@ use dynamo_messages::feed::{KeyFilter, LogEntry, LogPage, LogPosition, LogQuesti
 use dynamo_messages::{OperationId, PeerMessage};
 use dynamo_replica::log_entries_range;
 use dynamo_types::limits::LIST_LIMIT_MAX;
-use dynamo_types::{Bucket, Instant, NodeId, PartitionId};
+use dynamo_types::{Instant, NodeId, PartitionId};
 use dynamo_versioning::DotSet;
 
 use super::Feeds;
@@ -134,21 +134,11 @@ impl Feeds<'_> {
             self.base.replica.logs.unread(&question.bucket, question.feed, question.start)?;
         // Unpublished writes make this member count in `missing`, but its log is not lost.
         page.awaits_publication = !has_publications;
-        page.is_verified = question.asks_verified && self.is_verified(&question.bucket);
+        let doubted_at = self.base.replica.logs.doubted_at(&question.bucket);
+        page.is_verified =
+            question.asks_verified && self.anti_entropy.has_verified_since(self.base, doubted_at);
         page.is_closed = self.transfers.is_retiring();
         Some((page, numbers))
-    }
-
-    /// Whether every copy is complete, and has been compared with all other replicas since the log's last loss.
-    fn is_verified(&self, bucket: &Bucket) -> bool {
-        let (copies, now) = (&self.base.replica.copies, self.base.now.monotonic);
-        let Some(doubted_at) = self.base.replica.logs.doubted_at(bucket) else { return false };
-        copies.own_partitions().iter().all(|id| {
-            let ago = self.anti_entropy.verified_ago(*id, now);
-            copies.is_complete(*id)
-                && ago
-                    .map_or_else(|| copies.others_of(*id).is_empty(), |ago| now - ago > doubted_at)
-        })
     }
 
     fn has_room_for_scan(&self) -> bool {
