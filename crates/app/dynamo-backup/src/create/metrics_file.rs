@@ -117,7 +117,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink(dir.path(), dir.path().join("link")).unwrap();
         let label = dir.path().join("series").display().to_string();
-        let destination = Location::parse(dir.path().join("link/series").into()).unwrap();
+        let destination = Location::parse(dir.path().join("link/series")).unwrap();
         assert!(LastSuccess { label, number: None }.is_at(&destination));
     }
 }
