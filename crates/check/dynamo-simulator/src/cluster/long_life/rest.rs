@@ -16,7 +16,7 @@ pub(super) const HEALS: &str = "heals_without_force";
 const SETTINGS: &str = "only_members_change_settings";
 
 impl Life<'_> {
-    /// Waits as `dynamo cluster wait` does.
+    /// Waits as `dynamo cluster wait` does, but not for the verification of change feeds.
     pub(super) fn await_rest(&mut self) -> Result<(), Failure> {
         self.cluster.checked.add(HEALS, 1);
         self.wait(|life| {
