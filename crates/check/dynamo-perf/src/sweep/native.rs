@@ -1,15 +1,20 @@
 //! A native link without the client library, which would retry and choose other nodes.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use dynamo_chaos::clock::{now, pass};
 use dynamo_messages::encoding::{ClientFrame, decode_client, encode_client};
 use dynamo_messages::{Reply, Request};
-use dynamo_transport::{Endpoint, EndpointConfig, Event, Events, Lane, Link};
+use dynamo_transport::{DialError, Endpoint, EndpointConfig, Event, Events, Lane, Link};
 use tokio::time::timeout;
 
 use super::stage::PATIENCE;
+
+/// A saturated node lets some handshakes of a crowd time out. The client library dials again after the same pause.
+const REDIAL_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub(super) struct NativeLink {
@@ -21,7 +26,13 @@ pub(super) struct NativeLink {
 impl NativeLink {
     pub(super) async fn open(config: EndpointConfig, address: SocketAddr) -> Result<Self> {
         let (endpoint, mut events) = Endpoint::bind(config)?;
-        let link = endpoint.dial(address, None).await?;
+        let until = now() + PATIENCE;
+        let link = loop {
+            match endpoint.dial(address, None).await {
+                Err(DialError::Handshake { .. }) if now() < until => pass(REDIAL_PAUSE).await,
+                dialled => break dialled?,
+            }
+        };
         // A link that ends before its first event has no last one either, and `receive` would wait for ever.
         timeout(PATIENCE, events.next()).await.context("the link has ended at once")?;
         Ok(Self { link, events, _endpoint: endpoint })
