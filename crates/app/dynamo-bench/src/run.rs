@@ -1,5 +1,6 @@
 //! A whole benchmark: prepare the bucket, write the records, warm up, measure.
 
+use std::pin::Pin;
 use std::sync::Mutex;
 
 use dynamo_client::{
@@ -61,6 +62,24 @@ pub async fn run(arguments: BenchArguments, config: ClientConfig) -> Result<Repo
 /// # Errors
 /// As [`run`].
 pub async fn run_with_access(
+    arguments: BenchArguments,
+    config: ClientConfig,
+    access: HttpAccess,
+) -> Result<Report, BenchError> {
+    compiled_here(arguments, config, access).await
+}
+
+/// The body of an `async fn` is compiled in the crate that awaits it. The box keeps the load generator in
+/// this crate, so that it is fast in an unoptimised caller too.
+fn compiled_here(
+    arguments: BenchArguments,
+    config: ClientConfig,
+    access: HttpAccess,
+) -> Pin<Box<dyn Future<Output = Result<Report, BenchError>> + Send>> {
+    Box::pin(connect_and_measure(arguments, config, access))
+}
+
+async fn connect_and_measure(
     arguments: BenchArguments,
     mut config: ClientConfig,
     access: HttpAccess,

@@ -18,6 +18,7 @@ use dynamo_bulk::writing::{Destination, Outcome, Version, named_w};
 use dynamo_bulk::{bucket_settings, clock, reporter};
 use dynamo_client::{Bucket, BucketSettings, Client, Reconciliation, Replication, SiblingReply};
 
+use crate::Running;
 use crate::absent_keys::AbsentKeys;
 use crate::import_file::Object;
 use crate::job::{self, Item, Jobs};
@@ -54,7 +55,11 @@ struct Import<'a> {
 ///
 /// # Errors
 /// The source or the cluster's metadata cannot be read, or the saved settings cannot be applied.
-pub async fn import(client: &Client, options: ImportOptions) -> anyhow::Result<u64> {
+pub fn import(client: &Client, options: ImportOptions) -> Running<'_, u64> {
+    Box::pin(run(client, options))
+}
+
+async fn run(client: &Client, options: ImportOptions) -> anyhow::Result<u64> {
     let ImportOptions { source, blind, concurrency } = options;
     let (bucket, source) = Source::open(source).await?;
     let (name, unit) = (source.name().to_owned(), source.unit());

@@ -20,8 +20,16 @@ mod redis_source;
 mod source;
 mod verify;
 
+use std::pin::Pin;
+
 pub use import::import;
 pub use options::{ImportOptions, Origin, SourceOptions, VerifyOptions};
 pub use redis_source::{RedisUrl, without_passwords};
 pub use source::Source;
 pub use verify::verify;
+
+/// The future of a command.
+///
+/// The body of an `async fn` is compiled in the crate that awaits it. The box keeps it in this crate,
+/// which the profile `release` optimises, unlike `dynamo-cli`.
+pub type Running<'a, T> = Pin<Box<dyn Future<Output = anyhow::Result<T>> + Send + 'a>>;

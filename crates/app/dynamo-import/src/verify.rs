@@ -14,6 +14,7 @@ use dynamo_bulk::text::{counted, counted_as, harmless};
 use dynamo_bulk::{clock, reporter};
 use dynamo_client::{Bucket, BucketSettings, Client, Key, NodeId};
 
+use crate::Running;
 use crate::import_file::{Object, TypedObject};
 use crate::job::{self, Item, Jobs};
 use crate::options::VerifyOptions;
@@ -64,7 +65,11 @@ struct Verification {
 ///
 /// # Errors
 /// The source or the cluster's metadata cannot be read, or a required node is unreachable.
-pub async fn verify(client: &Client, options: VerifyOptions) -> anyhow::Result<bool> {
+pub fn verify(client: &Client, options: VerifyOptions) -> Running<'_, bool> {
+    Box::pin(run(client, options))
+}
+
+async fn run(client: &Client, options: VerifyOptions) -> anyhow::Result<bool> {
     let VerifyOptions { source, concurrency, reachable } = options;
     let (bucket, source) = Source::open(source).await?;
     let unit = source.unit();
