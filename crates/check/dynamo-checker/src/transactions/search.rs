@@ -68,12 +68,17 @@ impl Step {
         Some(state)
     }
 
-    /// Whether the step needs a version that has gone for good.
-    fn is_outdated(&self, state: &State) -> bool {
-        self.conditions.iter().any(|&(key, condition, held)| {
+    /// Whether the step needs a version that has gone for good, or the absence of a key that will stay.
+    fn is_outdated(&self, state: &State, is_deletable: &[bool]) -> bool {
+        self.conditions.iter().filter(|it| it.2).any(|&(key, condition, _)| {
             let (now, highest) = state[key];
-            matches!(condition, Condition::Version(number)
-                if held && number != UNSEEN && number <= highest && now != Some(number))
+            match condition {
+                Condition::Version(number) => {
+                    number != UNSEEN && number <= highest && now != Some(number)
+                }
+                Condition::Absent => now.is_some() && !is_deletable[key],
+                _ => false,
+            }
         })
     }
 }
@@ -84,6 +89,8 @@ struct Search<'a> {
     open: BTreeMap<u128, usize>,
     endless: Vec<usize>,
     needed: &'a Needed,
+    /// For each key, whether any step deletes it or lets it expire.
+    is_deletable: &'a [bool],
     /// How many ways to a position the search keeps. If it drops one, it may miss an order, but invents none.
     width: usize,
     has_dropped: bool,
@@ -99,14 +106,13 @@ pub(super) fn run(steps: &[Step], keys: usize, mut work: u64, legend: &str) -> R
         events.extend(step.ended.map(|at| (at, true, index)));
     }
     let writes = BTreeSet::from_iter(steps.iter().flat_map(|step| step.writes.iter().copied()));
+    let is_deletable = &Vec::from_iter((0..keys).map(|key| writes.contains(&(key, None))));
     let mut needed = Needed::new();
     for &(at, _, index) in events.iter().filter(|it| !it.1 && steps[it.2].ended.is_some()) {
         for &(key, condition, _) in steps[index].conditions.iter().filter(|it| it.2) {
             match condition {
                 Condition::Version(number) => needed.insert((key, Some(number)), at),
-                Condition::Absent if !writes.contains(&(key, None)) => {
-                    needed.insert((key, None), at)
-                }
+                Condition::Absent if !is_deletable[key] => needed.insert((key, None), at),
                 _ => None,
             };
         }
@@ -114,7 +120,8 @@ pub(super) fn run(steps: &[Step], keys: usize, mut work: u64, legend: &str) -> R
     let (needed, mut width) = (&needed, 1);
     loop {
         let (open, endless, has_dropped) = Default::default();
-        let mut search = Search { steps, open, endless, needed, width, has_dropped, work };
+        let mut search =
+            Search { steps, open, endless, needed, is_deletable, width, has_dropped, work };
         let mut positions = Positions::from([((0, vec![(None, 0); keys]), vec![Spent::new()])]);
         let stop = events.iter().find(|(_, is_end, index)| {
             !if *is_end { search.end(*index, &mut positions) } else { search.begin(*index) }
@@ -151,7 +158,7 @@ impl Search<'_> {
 
     /// Replaces the positions by those that follow from them, and in which this step has taken effect.
     fn end(&mut self, index: usize, positions: &mut Positions) -> bool {
-        let (steps, mut visited) = (self.steps, Positions::new());
+        let (steps, is_deletable, mut visited) = (self.steps, self.is_deletable, Positions::new());
         let bit = *self.open.iter().find(|(_, open)| **open == index).expect("it has begun").0;
         let mut queue = VecDeque::new();
         for (position, ways) in core::mem::take(positions) {
@@ -169,7 +176,7 @@ impl Search<'_> {
                 if done & bit == 0 && step.writes.is_empty() && step.fits(&state) {
                     done |= bit;
                 }
-                is_hopeless |= done & bit == 0 && step.is_outdated(&state);
+                is_hopeless |= done & bit == 0 && step.is_outdated(&state, is_deletable);
             }
             if is_hopeless {
                 continue;
@@ -188,13 +195,17 @@ impl Search<'_> {
                 for endless in self.endless.iter().filter(may_run) {
                     let Some(next) = steps[*endless].after(&state) else { continue };
                     let mut spent = spent.clone();
-                    spent.extend((!steps[*endless].is_outdated(&next)).then_some(endless));
+                    spent.extend(
+                        (!steps[*endless].is_outdated(&next, is_deletable)).then_some(endless),
+                    );
                     queue.push_back(((done, next), spent));
                 }
             }
         }
         self.open.remove(&bit);
-        self.endless.retain(|it| positions.keys().any(|(_, state)| !steps[*it].is_outdated(state)));
+        self.endless.retain(|it| {
+            positions.keys().any(|(_, state)| !steps[*it].is_outdated(state, is_deletable))
+        });
         !positions.is_empty()
     }
 

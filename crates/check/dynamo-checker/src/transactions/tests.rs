@@ -32,6 +32,15 @@ fn put(at: u64, id: u8, versions: [u64; 2]) -> Call {
     (at, commit(id, None, false), Some(Reply::Committed(committed)))
 }
 
+/// A commit that has put `b` on the condition that it is absent.
+fn create(at: u64, id: u8, version: u64) -> Call {
+    let ([_, name], bytes) = (names(), vec![id].into());
+    let mut b = CommitOperation::new(name, Some(Content::Value { bytes, content_type: "".into() }));
+    b.condition = Some(Precondition::Absent);
+    let reply = Reply::Committed(Committed::new(vec![dot(version)], None));
+    (at, Request::Commit(Commit::new(vec![b], RequestId(id.into()))), Some(reply))
+}
+
 /// A snapshot that shows these values and versions.
 fn see(at: u64, held: [Option<(u8, u64)>; 2]) -> Call {
     let sibling = |(id, number): (u8, u64)| SiblingReply {
@@ -73,6 +82,8 @@ fn good_histories_pass_and_each_bad_one_is_refuted() {
         (true, "applied unseen", vec![unknown(false), rejected(1, vec![0])]),
         (true, "retried", vec![unknown(false), see(20, new), put(30, 2, [3, 4])]),
         (true, "deleted", vec![unknown(true), see(20, [new[0], None])]),
+        (true, "created after a delete", vec![unknown(true), create(20, 3, 5)]),
+        (false, "created without a delete", vec![unknown(false), create(20, 3, 5)]),
         (false, "stale", vec![put(10, 2, [3, 4]), see(20, old)]),
         (false, "torn", vec![put(10, 2, [3, 4]), see(10, [new[0], old[1]])]),
         (false, "delete left out", vec![unknown(true), see(20, [new[0], old[1]])]),

@@ -422,3 +422,9 @@ fn seeds_5296193_and_5296424_a_hot_indexed_key_works_off_its_queue() {
     assert_passes(SeedOptions::of_seed(5_296_193, STORM));
     assert_passes(SeedOptions::of_seed(5_296_424, STORM));
 }
+
+/// The checker used up its budget on the orders of unknown puts that would have prevented a successful creation.
+#[test]
+fn seed_815309_a_late_creation_of_many_keys_can_be_judged() {
+    assert_passes(SeedOptions::with_theme(815_309, STORM, Some(Theme::Transactions)));
+}
