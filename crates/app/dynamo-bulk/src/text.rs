@@ -21,8 +21,13 @@ pub fn steers(c: char) -> bool {
 
 /// Escapes the characters that steer a terminal, and bytes that are not UTF-8.
 pub fn harmless(text: impl AsRef<[u8]>) -> String {
+    harmless_bytes(text.as_ref())
+}
+
+/// Not generic, so that the loop is compiled in this crate, which the profile `release` optimises.
+fn harmless_bytes(text: &[u8]) -> String {
     let mut shown = String::new();
-    for chunk in text.as_ref().utf8_chunks() {
+    for chunk in text.utf8_chunks() {
         for c in chunk.valid().chars() {
             if steers(c) {
                 shown.extend(c.escape_debug());
@@ -31,6 +36,19 @@ pub fn harmless(text: impl AsRef<[u8]>) -> String {
             }
         }
         shown.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    shown
+}
+
+/// Escapes the characters that steer a terminal and that JSON allows in a string. The result is
+/// equal as JSON.
+pub fn harmless_json(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            '\u{7f}'.. if steers(c) => shown.extend(format!("\\u{:04x}", u32::from(c)).chars()),
+            _ => shown.push(c),
+        }
     }
     shown
 }

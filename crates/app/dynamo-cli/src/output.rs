@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use dynamo_text::{PRINTED_ERROR_BYTES_MAX, shortened};
 use unicode_width::UnicodeWidthStr as _;
 
-pub(crate) use dynamo_bulk::text::{counted, counted_as, harmless, steers};
+pub(crate) use dynamo_bulk::text::{counted, counted_as, harmless, harmless_json, steers};
 
 /// The exit code of a command that failed.
 pub const FAILED: u8 = 1;
@@ -38,16 +38,6 @@ pub fn note(text: &str) {
     let lines: Vec<String> = text.lines().map(harmless).collect();
     // If stderr is gone, nobody can be told. The command still finishes its work.
     drop(writeln!(io::stderr(), "{}", lines.join("\n")));
-}
-
-/// Escapes the characters that steer a terminal and that JSON allows in a string. The result is
-/// equal as JSON.
-pub(crate) fn harmless_json(text: &str) -> String {
-    let escaped = |c: char| match c {
-        '\u{7f}'.. if steers(c) => format!("\\u{:04x}", u32::from(c)),
-        _ => c.to_string(),
-    };
-    text.chars().map(escaped).collect()
 }
 
 /// Prints a line of a result, to stdout.
