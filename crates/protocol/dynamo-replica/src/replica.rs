@@ -132,7 +132,7 @@ pub enum MetaTag {
     Time,
     /// A step of the build or the purge of the index, with its number.
     Index(u64),
-    /// The logged differences from a leaving node.
+    /// The clock of a leaving node, and the logged differences from it.
     Compared(Comparison),
     /// Nothing.
     Nobody,

@@ -428,3 +428,9 @@ fn seeds_5296193_and_5296424_a_hot_indexed_key_works_off_its_queue() {
 fn seed_815309_a_late_creation_of_many_keys_can_be_judged() {
     assert_passes(SeedOptions::with_theme(815_309, STORM, Some(Theme::Transactions)));
 }
+
+/// N fell to 1, and the remaining replica crashed before it had checkpointed the clock of the leaving nodes.
+#[test]
+fn seed_815827_a_leaving_node_waits_until_its_clock_is_stored() {
+    assert_passes(SeedOptions::with_theme(815_827, STORM, Some(Theme::Transactions)));
+}

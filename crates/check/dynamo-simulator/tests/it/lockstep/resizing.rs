@@ -189,6 +189,21 @@ fn history_143_a_member_that_stays_copies_a_majority_before_its_set_shrinks() {
     assert_eq!(strict_get(&mut script, a).unwrap(), ["v"]);
 }
 
+#[test]
+fn a_crash_just_after_shrinking_forgets_no_replaced_version() {
+    let (mut script, all @ [a, b, c]) = with_write_missing_at_a();
+    let context = script.write(b, "other", "first", &[]);
+    let context = script.write(b, "other", "second", &[&context]);
+    shrink_to(&mut script, all);
+    script.faults().lost_messages.clear();
+    let have_left = |it: &Script| !it.has_row(b, "other") && !it.has_row(c, "other");
+    assert!(script.wait_for(MINUTE, SECOND / 100, have_left));
+    script.restart(a);
+    script.await_start(a);
+    script.delete(a, "other", &[&context]);
+    assert!(script.wait_for(MINUTE, SECOND, |it| !it.has_row(a, "other")), "the tombstone stays");
+}
+
 fn shrinks_only_once_messages_pass(script: &mut Script, all @ [a, ..]: [HostIndex; 3]) {
     shrink_to(script, all);
     script.wait(MINUTE);

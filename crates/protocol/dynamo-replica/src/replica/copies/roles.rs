@@ -354,22 +354,30 @@ impl Replica {
     ) {
         self.logs.note_exchange();
         let partition = self.copies.partitions.get_mut(id);
+        let becomes_complete = partition.exchanged(with, clock, from_incomplete, losses);
         if losses == partition.losses && partition.counts_as_source(with, from_incomplete) {
             let tag = partition.standing.tag;
             let comparison = Comparison { partition: id, member: with, tag, losses };
-            if partition.standing.leavers.contains(&with) && !self.logs.is_empty() {
-                // The leaving node must stay until the logged differences are synced (protocol rule 18).
+            let is_leaving = partition.standing.leavers.contains(&with);
+            // Only a checkpoint stores the dots of replaced versions. If a crash lost them after the
+            // leaving node has deleted its copy, the tombstones that cover them would stay for ever.
+            let needs_checkpoint = is_leaving && partition.could_forget(&clock.dots);
+            if needs_checkpoint {
+                self.copies.checkpoint_now.insert(id);
+            }
+            // The leaving node must also stay until the logged differences are synced (protocol rule 18).
+            if needs_checkpoint || is_leaving && !self.logs.is_empty() {
                 self.stores.add_meta(Vec::new(), MetaTag::Compared(comparison), &mut self.effects);
             } else {
                 self.effects.push_back(comparison.caught_up());
             }
         }
-        if partition.exchanged(with, clock, from_incomplete, losses) {
+        if becomes_complete {
             self.became_complete(id);
         }
     }
 
-    /// Reports a comparison whose log entries are synced. Without that report, the transfer repeats it.
+    /// Reports a comparison whose clock and log entries are synced. Without that report, the transfer repeats it.
     pub fn comparison_stored(&mut self, comparison: Comparison) {
         let losses = self.copies.partitions.get_mut(comparison.partition).losses;
         if losses == comparison.losses && self.logs.are_settled() {
@@ -385,6 +393,12 @@ impl Partition {
             || self.standing.others.len() > self.standing.members.len()
             || !self.standing.leavers.is_empty()
             || self.standing.awaits_shrinking
+    }
+
+    /// Whether this copy is complete, and its last synced checkpoint lacks one of these dots. An incomplete
+    /// copy keeps the clocks that it learns in memory only.
+    fn could_forget(&self, dots: &DotSet) -> bool {
+        self.is_complete() && self.durable.as_ref().is_none_or(|it| !dots.is_subset_of(&it.dots))
     }
 
     /// Whether a transfer waits for an exchange with the node `with`. A joining node needs
