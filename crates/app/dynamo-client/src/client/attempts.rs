@@ -166,7 +166,7 @@ impl Client {
     ) -> Result<(NodeId, Reply), Failed> {
         let inner = &*self.inner;
         let waits_until = clock::now() + options.wait;
-        let deadline = self.deadline(options.timeout) + options.wait;
+        let mut deadline = self.deadline(options.timeout) + options.wait;
         // A linearizable bucket may take a retry for a second write.
         let once = options.once
             || options.changes && options.is_linearizable() && !options.is_safe_to_resend;
@@ -243,6 +243,11 @@ impl Client {
                 slowest_refusal = slowest_refusal.max(clock::now() - began);
             }
             failed.add(error);
+            if options.reads_first && !failed.certain && self.suspects_node_of(&options, &link) {
+                // Each further attempt only looks this one up, and waits for the suspected node too.
+                let lookup_ends = self.deadline(Some(attempt_timeout));
+                deadline = deadline.min(lookup_ends.max(began + SUSPECT_WAIT_MAX));
+            }
             let at_least = match next {
                 Next::SameFirst if repeatable => Duration::ZERO,
                 Next::Elsewhere(at_least) if repeatable => at_least,
@@ -286,6 +291,15 @@ impl Client {
         let spare = self.inner.cluster.table().map_or(0, |table| table.spare_replicas());
         missing == 0
             || link.is_some_and(|link| link.format < FEED_QUORUMS_FROM) && missing as usize <= spare
+    }
+
+    /// Whether the node that was asked is suspected, or a replica to which it may have forwarded the request.
+    fn suspects_node_of(&self, options: &CallOptions, asked: &NodeLink) -> bool {
+        let table = self.inner.cluster.table();
+        let replicas = table.iter().zip(&options.name);
+        let replicas = replicas.flat_map(|(table, name)| table.replicas(&name.bucket, &name.key));
+        let mut links = replicas.filter_map(|node| self.inner.connections.link(*node));
+        asked.status() == Status::Suspected || links.any(|link| link.status() == Status::Suspected)
     }
 
     fn is_abroad(&self, node: NodeId) -> bool {

@@ -1,5 +1,5 @@
-//! Requests while one node is connected but answers nothing. No attempt times out in these tests,
-//! so only the failure detector can move a request.
+//! Requests while one node is connected but answers nothing. No attempt of a patient client times out,
+//! so only the failure detector can move its requests.
 
 use std::time::Duration;
 
@@ -83,6 +83,22 @@ async fn a_linearizable_write_at_a_suspected_node_ends_as_unknown_without_a_retr
     until("the put has ended", || put.is_finished()).await;
     assert!(!put.await.unwrap().unwrap_err().is_not_applied());
     assert_eq!(cluster.asked().len(), 1);
+}
+
+#[tokio::test]
+async fn an_increment_at_a_suspected_node_ends_as_unknown_before_its_attempts_run_out() {
+    let cluster = FakeCluster::start(3, |_, _| Behaviour::Silence);
+    let mut config = cluster.config();
+    (config.timeout, config.attempt_timeout) = (Duration::MAX, Duration::from_millis(200));
+    config.attempts_max = 30;
+    let client = Client::connect(config).await.unwrap();
+    until("all nodes are connected", || client.connected_nodes().len() == 3).await;
+    let counter = client.typed(&Bucket::plain_or_typed("@stats").unwrap(), &object(1).1);
+    let increment = tokio::spawn(counter.increment(1).send());
+    until("the increment has arrived", || !cluster.asked().is_empty()).await;
+    cluster.set_paused(Some(cluster.asked()[0].0));
+    assert!(!increment.await.unwrap().unwrap_err().is_not_applied());
+    assert!(cluster.asked().len() < 30, "{:?}", cluster.asked());
 }
 
 #[tokio::test]
