@@ -7,6 +7,7 @@ mod indexes;
 #[cfg(feature = "serde")]
 mod json;
 mod late_writes;
+mod lookups;
 mod revocations;
 mod transactions;
 

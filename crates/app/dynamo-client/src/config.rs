@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use dynamo_transport::{Identity, Trust};
 
+pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// How to reach a cluster, and how long to try.
 #[derive(Debug)]
 pub struct ClientConfig {
@@ -16,7 +18,8 @@ pub struct ClientConfig {
     pub trust: Trust,
     /// How long connecting may take. Default: 5 seconds.
     pub connect_timeout: Duration,
-    /// How long a request may take with all its attempts. Default: 5 seconds.
+    /// How long a request may take with all its attempts. Default: 5 seconds. Unless this is
+    /// longer, an update such as an increment gives up on an unresponsive node after about 2 seconds.
     pub timeout: Duration,
     /// How long one attempt may take before the client tries another coordinator. Default: 1
     /// second, which is well above the slowest answers of a healthy cluster and well below a
@@ -42,7 +45,7 @@ impl ClientConfig {
             identity,
             trust,
             connect_timeout: Duration::from_secs(5),
-            timeout: Duration::from_secs(5),
+            timeout: DEFAULT_TIMEOUT,
             attempt_timeout: Duration::from_secs(1),
             attempts_max: 4,
             in_flight_max: 1024,

@@ -11,8 +11,10 @@ use futures_util::future::OptionFuture;
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::debug;
 
+use super::lookups::Lookups;
 use super::{Client, Inner, TIMEOUT_MAX};
 use crate::clock;
+use crate::config::DEFAULT_TIMEOUT;
 use crate::connections::NodeLink;
 use crate::health::{PROMPT, Status};
 use crate::outcome::{AttemptError, Failed, Next};
@@ -192,12 +194,19 @@ impl Client {
         let (mut attempts, mut preferred) = (0, options.preferred);
         let (mut asked, mut first_began) = (options.avoided.clone(), None);
         let (mut limit, mut slowest_refusal) = (None::<TimeLimit>, Duration::ZERO);
+        let mut lookups: Option<Lookups> = None;
         loop {
             let Some(link) = self.reach_live(&options, preferred, &asked, deadline).await else {
                 return Err(failed);
             };
             attempts += 1;
             let began = clock::now();
+            if let Some(lookups) = &lookups {
+                deadline = lookups.limit(deadline);
+                if began >= deadline {
+                    return Err(failed);
+                }
+            }
             let rest = waits_until.saturating_duration_since(began);
             let left = deadline.saturating_duration_since(began + rest);
             // The node gives up a little before the deadline, so that its reason arrives in time.
@@ -243,10 +252,8 @@ impl Client {
                 slowest_refusal = slowest_refusal.max(clock::now() - began);
             }
             failed.add(error);
-            if options.reads_first && !failed.certain && self.suspects_node_of(&options, &link) {
-                // Each further attempt only looks this one up, and waits for the suspected node too.
-                let lookup_ends = self.deadline(Some(attempt_timeout));
-                deadline = deadline.min(lookup_ends.max(began + SUSPECT_WAIT_MAX));
+            if !failed.certain && lookups.is_none() {
+                lookups = self.lookups_after(&options, &link, began);
             }
             let at_least = match next {
                 Next::SameFirst if repeatable => Duration::ZERO,
@@ -269,7 +276,7 @@ impl Client {
                 // Until its limit, the attempt in doubt may run as if it were the only one.
                 again_at = again_at.max(began + limit.passed_at().saturating_since(now));
             }
-            if again_at >= deadline {
+            if again_at >= lookups.as_ref().map_or(deadline, |it| it.limit(deadline)) {
                 return Err(failed);
             }
             sleep_until(again_at).await;
@@ -293,13 +300,19 @@ impl Client {
             || link.is_some_and(|link| link.format < FEED_QUORUMS_FROM) && missing as usize <= spare
     }
 
-    /// Whether the node that was asked is suspected, or a replica to which it may have forwarded the request.
-    fn suspects_node_of(&self, options: &CallOptions, asked: &NodeLink) -> bool {
-        let table = self.inner.cluster.table();
-        let replicas = table.iter().zip(&options.name);
-        let replicas = replicas.flat_map(|(table, name)| table.replicas(&name.bucket, &name.key));
-        let mut links = replicas.filter_map(|node| self.inner.connections.link(*node));
-        asked.status() == Status::Suspected || links.any(|link| link.status() == Status::Suspected)
+    /// The limit on the attempts that follow this attempt in doubt, if they can only look it up. A caller
+    /// who has raised the timeout prefers a late result to an unknown one, and gets no limit.
+    fn lookups_after(
+        &self,
+        options: &CallOptions,
+        link: &Arc<NodeLink>,
+        began: Instant,
+    ) -> Option<Lookups> {
+        let is_patient = options.timeout.unwrap_or(self.inner.timeout) > DEFAULT_TIMEOUT;
+        let name = options.name.as_ref().filter(|_| options.reads_first && !is_patient)?;
+        let attempt_timeout = options.attempt_timeout.unwrap_or(self.inner.attempt_timeout);
+        let end = self.deadline(Some(attempt_timeout)).max(began + SUSPECT_WAIT_MAX);
+        Some(Lookups::begin(&self.inner, name, link, end))
     }
 
     fn is_abroad(&self, node: NodeId) -> bool {

@@ -85,20 +85,35 @@ async fn a_linearizable_write_at_a_suspected_node_ends_as_unknown_without_a_retr
     assert_eq!(cluster.asked().len(), 1);
 }
 
-#[tokio::test]
-async fn an_increment_at_a_suspected_node_ends_as_unknown_before_its_attempts_run_out() {
+/// Counts the attempts at an increment that no node answers. After the first, one node pauses: the node
+/// that was asked, or another replica.
+async fn attempts_at_increment(timeout: Duration, pauses_asked: bool) -> usize {
     let cluster = FakeCluster::start(3, |_, _| Behaviour::Silence);
+    cluster.replicate_everywhere();
     let mut config = cluster.config();
-    (config.timeout, config.attempt_timeout) = (Duration::MAX, Duration::from_millis(200));
-    config.attempts_max = 30;
+    (config.timeout, config.attempt_timeout) = (timeout, Duration::from_secs(1));
     let client = Client::connect(config).await.unwrap();
     until("all nodes are connected", || client.connected_nodes().len() == 3).await;
     let counter = client.typed(&Bucket::plain_or_typed("@stats").unwrap(), &object(1).1);
     let increment = tokio::spawn(counter.increment(1).send());
     until("the increment has arrived", || !cluster.asked().is_empty()).await;
-    cluster.set_paused(Some(cluster.asked()[0].0));
+    let asked = cluster.asked()[0].0;
+    let mut nodes = client.connected_nodes().into_iter();
+    cluster.set_paused(nodes.find(|node| (*node == asked) == pauses_asked));
     assert!(!increment.await.unwrap().unwrap_err().is_not_applied());
-    assert!(cluster.asked().len() < 30, "{:?}", cluster.asked());
+    cluster.asked().len()
+}
+
+#[tokio::test]
+async fn an_increment_gives_up_on_a_suspected_replica_unless_its_timeout_was_raised() {
+    let (usual, raised) = (Duration::from_secs(5), Duration::from_secs(60));
+    let (at_asked, at_other, patient) = tokio::join!(
+        attempts_at_increment(usual, true),
+        attempts_at_increment(usual, false),
+        attempts_at_increment(raised, true),
+    );
+    assert!(at_asked < 4 && at_other < 4, "{at_asked} and {at_other} attempts");
+    assert_eq!(patient, 4);
 }
 
 #[tokio::test]
