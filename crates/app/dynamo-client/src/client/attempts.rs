@@ -252,14 +252,14 @@ impl Client {
                 slowest_refusal = slowest_refusal.max(clock::now() - began);
             }
             failed.add(error);
-            if !failed.certain && lookups.is_none() {
-                lookups = self.lookups_after(&options, &link, began);
-            }
             let at_least = match next {
                 Next::SameFirst if repeatable => Duration::ZERO,
                 Next::Elsewhere(at_least) if repeatable => at_least,
                 Next::GiveUp | Next::SameFirst | Next::Elsewhere(_) => return Err(failed),
             };
+            if !failed.certain && lookups.is_none() {
+                lookups = self.lookups_after(&options, &link, began, attempt_timeout);
+            }
             preferred = None;
             if !asked.contains(&link.node) {
                 asked.push(link.node);
@@ -307,10 +307,10 @@ impl Client {
         options: &CallOptions,
         link: &Arc<NodeLink>,
         began: Instant,
+        attempt_timeout: Duration,
     ) -> Option<Lookups> {
         let is_patient = options.timeout.unwrap_or(self.inner.timeout) > DEFAULT_TIMEOUT;
         let name = options.name.as_ref().filter(|_| options.reads_first && !is_patient)?;
-        let attempt_timeout = options.attempt_timeout.unwrap_or(self.inner.attempt_timeout);
         let end = self.deadline(Some(attempt_timeout)).max(began + SUSPECT_WAIT_MAX);
         Some(Lookups::begin(&self.inner, name, link, end))
     }

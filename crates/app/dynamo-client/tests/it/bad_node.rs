@@ -98,22 +98,25 @@ async fn attempts_at_increment(timeout: Duration, pauses_asked: bool) -> usize {
     let increment = tokio::spawn(counter.increment(1).send());
     until("the increment has arrived", || !cluster.asked().is_empty()).await;
     let asked = cluster.asked()[0].0;
-    let mut nodes = client.connected_nodes().into_iter();
-    cluster.set_paused(nodes.find(|node| (*node == asked) == pauses_asked));
+    let paused = client.connected_nodes().into_iter().find(|node| (*node == asked) == pauses_asked);
+    cluster.set_paused(paused);
     assert!(!increment.await.unwrap().unwrap_err().is_not_applied());
-    cluster.asked().len()
+    let attempts = cluster.asked();
+    // Only a probe can reveal that another replica has paused before an attempt is spent on it.
+    assert!(pauses_asked || attempts.iter().all(|(node, _)| Some(*node) != paused));
+    attempts.len()
 }
 
 #[tokio::test]
 async fn an_increment_gives_up_on_a_suspected_replica_unless_its_timeout_was_raised() {
     let (usual, raised) = (Duration::from_secs(5), Duration::from_secs(60));
-    let (at_asked, at_other, patient) = tokio::join!(
+    let (at_asked, at_other, when_raised) = tokio::join!(
         attempts_at_increment(usual, true),
         attempts_at_increment(usual, false),
         attempts_at_increment(raised, true),
     );
     assert!(at_asked < 4 && at_other < 4, "{at_asked} and {at_other} attempts");
-    assert_eq!(patient, 4);
+    assert_eq!(when_raised, 4);
 }
 
 #[tokio::test]

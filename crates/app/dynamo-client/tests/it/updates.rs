@@ -3,7 +3,7 @@
 use dynamo_client::{Bucket, Client, Command, CommandError, Key, Outcome, TypedKey, UpdateError};
 use dynamo_messages::{Reply, Request, Updated};
 
-use crate::fake_cluster::{Behaviour, connected, in_turn};
+use crate::fake_cluster::{Behaviour, FakeCluster, connected, in_turn, until};
 
 fn counter(client: &Client) -> TypedKey {
     client.typed(&Bucket::plain_or_typed("@stats").unwrap(), &Key::new("visits").unwrap())
@@ -23,6 +23,20 @@ async fn an_increment_is_repeated_as_a_retry_under_its_request_id() {
         panic!("{:?}", cluster.asked());
     };
     assert_eq!((first.request, first.retry, second.retry), (second.request, false, true));
+}
+
+#[tokio::test]
+async fn an_increment_in_doubt_at_a_busy_node_is_looked_up_while_another_replica_is_paused() {
+    let turns = [Behaviour::Silence, Behaviour::Silence].into_iter();
+    let turns = turns.chain([7, 7].map(|it| answer(Outcome::Integer(it))));
+    let cluster = FakeCluster::start(3, in_turn(turns.collect()));
+    cluster.replicate_everywhere();
+    let client = cluster.client().await;
+    let increment = tokio::spawn(counter(&client).increment(1).send());
+    until("the increment has arrived", || !cluster.asked().is_empty()).await;
+    let busy = cluster.asked()[0].0;
+    cluster.set_paused(client.connected_nodes().into_iter().find(|node| *node != busy));
+    assert_eq!(increment.await.unwrap(), Ok(7));
 }
 
 #[tokio::test]
