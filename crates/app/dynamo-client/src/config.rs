@@ -19,8 +19,8 @@ pub struct ClientConfig {
     /// How long connecting may take. Default: 5 seconds.
     pub connect_timeout: Duration,
     /// How long a request may take with all its attempts. Default: 5 seconds. Unless this is
-    /// longer, an update such as an increment gives up on an unresponsive node after about two
-    /// `attempt_timeout`s, and no sooner than 2 seconds.
+    /// longer, an update such as an increment may give up on an unresponsive node earlier. With the
+    /// default settings, it does so after about 2 seconds.
     pub timeout: Duration,
     /// How long one attempt may take before the client tries another coordinator. Default: 1
     /// second, which is well above the slowest answers of a healthy cluster and well below a
