@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PublicKeyData, SubjectPublicKeyInfo,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SubjectPublicKeyInfo,
 };
 use thiserror::Error;
 
@@ -67,7 +67,8 @@ impl PeerKey {
     /// # Errors
     /// The system cannot provide randomness.
     pub fn generate() -> Result<Self, IssueError> {
-        Ok(Self(KeyPair::generate().map_err(failed("make a key"))?))
+        // The library's default is P-384, with which a handshake takes several times as much CPU.
+        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map(Self).map_err(failed("make a key"))
     }
 
     /// Reads a key.
@@ -144,7 +145,7 @@ impl Authority {
     /// # Errors
     /// The system cannot provide randomness.
     pub fn create(cluster: &str) -> Result<Self, IssueError> {
-        let key = KeyPair::generate().map_err(failed("make a key"))?;
+        let PeerKey(key) = PeerKey::generate()?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, format!("dynamo cluster {cluster}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -315,6 +316,15 @@ mod tests {
         let issued = read.issue(Role::Node, &name).expect("issued");
         let identity = issued.identity().expect("sound");
         assert_eq!(identity.peer(), &PeerIdentity { role: Role::Node, name });
+    }
+
+    #[test]
+    fn all_keys_are_on_p256() {
+        let authority = Authority::create("test").unwrap();
+        let issued = authority.issue(Role::Node, &PeerName::new("n1").unwrap()).unwrap();
+        for key in [authority.private_key_pem(), issued.private_key_pem] {
+            assert_eq!(KeyPair::from_pem(&key).unwrap().algorithm(), &PKCS_ECDSA_P256_SHA256);
+        }
     }
 
     #[test]
