@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 
 use crate::{Certificate, Stream};
 
@@ -76,7 +76,8 @@ impl Acceptor {
         if first != [HANDSHAKE_RECORD] {
             return Err(AcceptError::NotTls(socket));
         }
-        let stream = TlsAcceptor::from(self.certificate().config).accept(socket).await?;
-        Ok(Stream::encrypted(stream.into()))
+        let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await?;
+        let config = self.certificate().config_for(&start.client_hello());
+        Ok(Stream::encrypted(start.into_stream(config).await?.into()))
     }
 }

@@ -8,14 +8,20 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{CipherSuite, InconsistentKeys, ServerConfig};
+use rustls::server::ClientHello;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{CipherSuite, InconsistentKeys, NamedGroup, ServerConfig};
 use thiserror::Error;
 use x509_parser::time::ASN1Time;
 
 /// A certificate chain, and the private key that belongs to its first certificate.
 #[derive(Clone)]
 pub struct Certificate {
-    pub(crate) config: Arc<ServerConfig>,
+    /// Lacks the key exchange on P-384, which rustls would choose for nearly every client. That
+    /// would cost most of them another round trip, and the server several times the CPU.
+    config: Arc<ServerConfig>,
+    /// For the clients that prefer P-384.
+    config_with_p384: Arc<ServerConfig>,
     /// Of each certificate of the chain.
     periods: Vec<Range<SystemTime>>,
 }
@@ -50,17 +56,36 @@ impl Certificate {
         let periods = periods.ok_or(CertificateError::Certificate)?;
         let key =
             PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| CertificateError::Key)?;
-        let config = ServerConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .expect("the provider speaks TLS 1.2 and 1.3")
-            .with_no_client_auth()
-            .with_single_cert(chain, key);
-        match config {
-            Ok(config) => Ok(Self { config: config.into(), periods }),
-            Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-                Err(CertificateError::OtherKey)
-            }
-            Err(error) => Err(CertificateError::Unsupported(error)),
+        let signer =
+            CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
+                rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch) => {
+                    CertificateError::OtherKey
+                }
+                error => CertificateError::Unsupported(error),
+            })?;
+        let signer = Arc::new(SingleCertAndKey::from(signer));
+        let config_of = |provider: Arc<CryptoProvider>| {
+            let builder = ServerConfig::builder_with_provider(provider)
+                .with_safe_default_protocol_versions()
+                .expect("the provider speaks TLS 1.2 and 1.3");
+            Arc::new(builder.with_no_client_auth().with_cert_resolver(Arc::clone(&signer) as _))
+        };
+        let mut cheap = Arc::unwrap_or_clone(provider());
+        cheap.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
+        Ok(Self {
+            config: config_of(cheap.into()),
+            config_with_p384: config_of(provider()),
+            periods,
+        })
+    }
+
+    /// The configuration with which the client gets the key exchange that it prefers.
+    pub(crate) fn config_for(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+        let known = &self.config_with_p384.crypto_provider().kx_groups;
+        let is_known = |name: &&NamedGroup| known.iter().any(|group| group.name() == **name);
+        match hello.named_groups().unwrap_or_default().iter().find(is_known) {
+            Some(NamedGroup::secp384r1) => Arc::clone(&self.config_with_p384),
+            _ => Arc::clone(&self.config),
         }
     }
 
@@ -104,6 +129,8 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     // Prefer AES-128, as the links between nodes do: it is faster than AES-256, and strong enough.
     provider.cipher_suites.sort_by_key(|s| s.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    // A client sends a key for the first group only. X25519 is the cheapest.
+    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
     provider.into()
 }
 

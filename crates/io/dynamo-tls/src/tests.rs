@@ -1,11 +1,15 @@
 //! Handshakes between an acceptor and a connector on loopback.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::{ClientConfig, HandshakeKind, RootCertStore};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::certificate::{provider, read_certificates};
 use crate::{AcceptError, Acceptor, Certificate, CertificateError, Connector, Stream};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -53,6 +57,35 @@ async fn a_new_certificate_serves_new_clients_and_leaves_open_connections_alone(
     let mut text = String::new();
     dialled.read_to_string(&mut text).await.unwrap();
     assert_eq!(text, "still here");
+}
+
+#[tokio::test]
+async fn each_client_gets_the_key_exchange_that_it_prefers_without_a_retry() {
+    let (chain, key) = self_signed();
+    let acceptor = Acceptor::new(Certificate::from_pem(&chain, &key).unwrap());
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(read_certificates(&chain).unwrap());
+    let own = provider().kx_groups.clone();
+    assert_eq!((own[0].name(), own.len()), (X25519.name(), 3));
+    let clients = [own, vec![SECP256R1, SECP384R1], vec![SECP384R1, X25519], vec![SECP384R1]];
+    for groups in clients {
+        for version in rustls::ALL_VERSIONS {
+            let mut provider = Arc::unwrap_or_clone(provider());
+            provider.kx_groups.clone_from(&groups);
+            let config = ClientConfig::builder_with_provider(provider.into())
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .with_root_certificates(roots.clone())
+                .with_no_client_auth();
+            let (accepted, dialled) = sockets().await;
+            let client = tokio_rustls::TlsConnector::from(Arc::new(config));
+            let dial = client.connect("db.test".try_into().unwrap(), dialled);
+            let (_accepted, dialled) = tokio::join!(acceptor.accept(accepted, PATIENCE), dial);
+            let (_, tls) = dialled.unwrap().into_inner();
+            assert_eq!(tls.negotiated_key_exchange_group().unwrap().name(), groups[0].name());
+            assert_eq!(tls.handshake_kind(), Some(HandshakeKind::Full));
+        }
+    }
 }
 
 #[tokio::test]

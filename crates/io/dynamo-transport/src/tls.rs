@@ -64,6 +64,8 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
     // Prefer AES-128: it is more than a third faster than AES-256, and strong enough.
     provider.cipher_suites.sort_by_key(|s| s.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    // rustls would choose P-384 whenever both sides have it, at several times the CPU of X25519.
+    provider.kx_groups = vec![ring::kx_group::X25519, ring::kx_group::SECP256R1];
     provider.into()
 }
 
@@ -156,5 +158,18 @@ impl ServerCertVerifier for NodeVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::NamedGroup;
+
+    use super::*;
+
+    #[test]
+    fn no_peer_can_choose_an_expensive_key_exchange() {
+        let groups = Vec::from_iter(provider().kx_groups.iter().map(|group| group.name()));
+        assert_eq!(groups, [NamedGroup::X25519, NamedGroup::secp256r1]);
     }
 }
