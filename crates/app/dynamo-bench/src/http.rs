@@ -34,11 +34,17 @@ impl HttpAccess {
     /// # Errors
     /// The text holds no authority, or no header can carry the token.
     pub fn new(authorities: &str, token: Option<&str>) -> Result<Self, BenchError> {
-        let header = token.map(|token| HeaderValue::try_from(format!("Bearer {}", token.trim())));
-        let mut authorization = header.transpose().map_err(|_| BenchError::Token)?;
-        authorization.iter_mut().for_each(|header| header.set_sensitive(true));
+        let authorization = token.map(bearer).transpose()?;
         Ok(Self { trust: Connector::trusting(authorities)?, authorization })
     }
+}
+
+fn bearer(token: &str) -> Result<HeaderValue, BenchError> {
+    // A token may have characters beyond ASCII, which a header takes only as bytes.
+    let bytes = format!("Bearer {}", token.trim()).into_bytes();
+    let mut header = HeaderValue::try_from(bytes).map_err(|_| BenchError::Token)?;
+    header.set_sensitive(true);
+    Ok(header)
 }
 
 /// Sends requests to any node, and keeps its connections open. Tests and chaos runs use it too.
@@ -210,4 +216,12 @@ impl HttpTarget {
 /// The path of an object. The keys of a benchmark need no escaping.
 pub fn path(bucket: &Bucket, key: &Key) -> String {
     format!("/v1/kv/{bucket}/{key}")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_token_may_have_any_character_that_a_node_accepts() {
+        assert_eq!(super::bearer("clé\n").unwrap().as_bytes(), "Bearer clé".as_bytes());
+    }
 }
