@@ -75,8 +75,8 @@ impl Quantity {
             // thread. The amounts cover the scheduler's noise where there is hardly any work.
             Self::BusyCpu => (0.02, 1.0),
             Self::IdleCpu => (0.01, 1.0),
-            // A short quiet moment may miss a round of gossip or of anti-entropy.
-            Self::IdleTraffic => (1024.0, 0.5),
+            // A quiet moment may catch more or fewer rounds of gossip and of anti-entropy.
+            Self::IdleTraffic => (1024.0, 0.3),
             // Counters take more digits, and each of the three nodes may add an actor.
             Self::Context => (96.0, 0.0),
             // Expiry and collection wait for readings of the clocks, which are 5 s apart.

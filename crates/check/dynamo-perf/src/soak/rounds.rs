@@ -42,6 +42,9 @@ const FAULT_STEPS: usize = 4;
 const ROUNDS_SHARE: f64 = 0.9;
 /// The share of a round without requests.
 const QUIET_SHARE: f64 = 0.2;
+/// A quiet moment spans at least eight periods of gossip and anti-entropy. In a shorter one, chance
+/// decides how many exchanges it catches. The time that this adds does not count towards `--time`.
+const QUIET_MIN: Duration = Duration::from_secs(4);
 /// A life ends once a node has used this much memory, ten times what a healthy one needs.
 const MEMORY_BYTES_MAX: u64 = 512 * MEBIBYTE;
 /// How long a node may take until it is ready, even on a busy machine.
@@ -88,14 +91,17 @@ struct Run<'a> {
 impl Run<'_> {
     async fn live(&mut self) -> Result<()> {
         let time = self.options.time.mul_f64(ROUNDS_SHARE);
-        let end = clock::now() + time;
+        let length = time / ROUNDS;
+        let (quiet, busy) = (length.mul_f64(QUIET_SHARE), length.mul_f64(1.0 - QUIET_SHARE));
+        let mut end = clock::now() + time;
         self.cluster.start(&NODES).await?;
         self.cluster.wait_ready(&NODES, READY_WITHIN).await?;
         self.load.prepare(&self.cluster, &NODES).await?;
         let empty_bytes = self.disk_use()?;
         let mut early_start = None;
         while clock::now() < end || self.samples.rounds < SAMPLES_MIN {
-            self.round(time / ROUNDS).await?;
+            self.round(busy, quiet.max(QUIET_MIN)).await?;
+            end += QUIET_MIN.saturating_sub(quiet);
             self.samples.rounds += 1;
             if self.life == Life::Restarts {
                 if self.samples.rounds.is_multiple_of(2) {
@@ -127,8 +133,7 @@ impl Run<'_> {
         self.load.verify(self.cluster.address(STEADY[0])?).await
     }
 
-    async fn round(&mut self, length: Duration) -> Result<()> {
-        let (quiet, busy) = (length.mul_f64(QUIET_SHARE), length.mul_f64(1.0 - QUIET_SHARE));
+    async fn round(&mut self, busy: Duration, quiet: Duration) -> Result<()> {
         let rate = self.life.steps_per_second(self.options.pace);
         let steps = (busy.as_secs_f64() * f64::from(rate)).round() as u32;
         let (began, before) = (clock::now(), self.steady_usage()?);
