@@ -68,15 +68,13 @@ impl Certificate {
             let builder = ServerConfig::builder_with_provider(provider)
                 .with_safe_default_protocol_versions()
                 .expect("the provider speaks TLS 1.2 and 1.3");
-            Arc::new(builder.with_no_client_auth().with_cert_resolver(Arc::clone(&signer) as _))
+            builder.with_no_client_auth().with_cert_resolver(Arc::clone(&signer) as _)
         };
         let mut cheap = Arc::unwrap_or_clone(provider());
         cheap.kx_groups.retain(|group| group.name() != NamedGroup::secp384r1);
-        Ok(Self {
-            config: config_of(cheap.into()),
-            config_with_p384: config_of(provider()),
-            periods,
-        })
+        let (config, mut with_p384) = (config_of(cheap.into()), config_of(provider()));
+        with_p384.session_storage = Arc::clone(&config.session_storage);
+        Ok(Self { config: config.into(), config_with_p384: with_p384.into(), periods })
     }
 
     /// The configuration with which the client gets the key exchange that it prefers.
