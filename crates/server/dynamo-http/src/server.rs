@@ -173,7 +173,7 @@ async fn serve_connection(shared: Arc<Connection>, socket: TcpStream) {
         Ending::Refused => closing_response(&shared.reason_to_close()),
         Ending::Overdue => return,
     };
-    let socket = connection.into_parts().io.into_inner();
+    let socket = connection.into_parts().io.into_inner().released();
     match slot.status() {
         // Many clients read a refusal only after they have sent their whole body.
         Status::Regular => {

@@ -150,6 +150,8 @@ pub(crate) struct WatchedIo<T> {
     head_timer: Option<Pin<Box<Sleep>>>,
     /// How fast the peer reads responses.
     pace: ReaderPace,
+    /// Whether the HTTP library is done with the connection.
+    is_released: bool,
 }
 
 impl<T> WatchedIo<T> {
@@ -170,7 +172,13 @@ impl<T> WatchedIo<T> {
             head_timeout,
             head_timer: None,
             pace,
+            is_released: false,
         }
+    }
+
+    /// Takes the connection back from the HTTP library, so that a shutdown reaches the socket.
+    pub(crate) fn released(self) -> Self {
+        Self { is_released: true, ..self }
     }
 }
 
@@ -347,8 +355,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for WatchedIo<T> {
         Poll::Ready(Ok(()))
     }
 
-    /// Leaves the socket open, because the server may still write a final response.
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll_flush(cx)
+    /// The library's shutdown leaves the socket open, because the server may still write a final response.
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.as_mut().poll_flush(cx))?;
+        if self.is_released {
+            Pin::new(&mut self.socket).poll_shutdown(cx)
+        } else {
+            Poll::Ready(Ok(()))
+        }
     }
 }

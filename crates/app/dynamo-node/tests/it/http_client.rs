@@ -180,6 +180,11 @@ impl Connection {
         Ok(())
     }
 
+    /// Demands that the server sends nothing more, and ends TLS with its `close_notify`.
+    pub(crate) fn assert_clean_end(mut self) {
+        assert_eq!((self.stream.read(&mut [0]).unwrap(), self.unread.len()), (0, 0));
+    }
+
     /// Reads until the server closes; returns how many bytes came.
     pub(crate) fn read_to_end(mut self) -> usize {
         let mut rest = Vec::new();

@@ -63,6 +63,21 @@ fn a_node_serves_values_and_secure_cookies_over_https_and_nothing_in_clear() {
 }
 
 #[test]
+fn the_node_ends_a_connection_itself_after_the_last_response() {
+    let cluster = start("");
+    for (request, status) in [
+        ("GET /healthz HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n", 200),
+        ("GET /healthz HTTP/1.0\r\n\r\n", 200),
+        ("nonsense\r\n\r\n", 400),
+    ] {
+        let mut connection = connect(&cluster);
+        connection.send(request);
+        assert_eq!(connection.response().status, status);
+        connection.assert_clean_end();
+    }
+}
+
+#[test]
 fn without_https_the_cookie_is_secure_only_behind_a_proxy_that_has_it() {
     let cluster = Cluster::create_alone("", &SHOP).run_all();
     let form = format!("token={}", token("shop"));
