@@ -134,12 +134,15 @@ async fn respond(
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     // Any answer may be outdated by the next write, and browsers would keep a 300 for ever.
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    let is_closing = connection.is_draining.load(Ordering::Relaxed) || state.node.is_removed();
+    let problem = response.extensions().get::<ProblemKind>().copied();
+    // A long poll may notice the stop before its connection does.
+    let is_closing = connection.is_draining.load(Ordering::Relaxed)
+        || problem == Some(ProblemKind::Stopping)
+        || state.node.is_removed();
     if is_closing || slot.status() != Status::Regular {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     audit::record(state, &client, connection.address, (&method, uri.path()), &response);
-    let problem = response.extensions().get::<ProblemKind>().copied();
     let took = state.door.finish(ticket, problem);
     let in_batch = response.extensions().get::<WorstFailure>();
     let worst = problem.or(in_batch.map(|worst| worst.kind));

@@ -196,7 +196,11 @@ async fn a_stop_ends_all_waits_at_once() {
 
     cluster.signal(1, Signal::SIGTERM);
     // The connection gives up long before the wait would end by itself.
-    assert_eq!(waiting.response().problem(), "stopping");
+    let response = waiting.response();
+    assert_eq!(
+        (response.problem().as_str(), response.header("connection")),
+        ("stopping", Some("close"))
+    );
     drop(waiting);
     assert!(matches!(native.reply().await, Some((1, Reply::Changes(_)))));
     until("the node has stopped", || cluster.log(1).contains("the event loop ends"));
