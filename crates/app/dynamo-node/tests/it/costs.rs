@@ -152,6 +152,8 @@ fn run_node(directory: &Path) {
         ["request_timeout=30s", "hop_timeout=20s", "stand_in_delay=20s", "hedge_delay_min=10s"];
     let mut overrides = Vec::from(patient.map(|setting| format!("timing.{setting}")));
     overrides.extend(["threads=1", "quic.idle_timeout=60s"].map(str::to_owned));
+    // The HTTP connection waits while the other protocols are measured.
+    overrides.push("http.idle_timeout=10min".to_owned());
     let settings =
         config_file::load(&directory.join("dynamo.toml"), env::vars(), &overrides, directory);
     dynamo_node::run::run(settings.unwrap()).unwrap();
