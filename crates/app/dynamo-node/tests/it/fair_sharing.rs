@@ -113,12 +113,13 @@ fn long_polls_of_one_application_leave_room_for_another() {
     assert_eq!(call("quiet", ("PUT", "/v1/buckets/b"), r#"{"changes_ms": 3600000}"#).status, 200);
     let page = call("quiet", ("GET", "/v1/changes/b"), "").json();
     let poll = format!("/v1/changes/b?cursor={}", page["cursor"].as_str().unwrap());
-    let (long, short) = (format!("{poll}&wait_ms=60000"), format!("{poll}&wait_ms=1"));
+    let (long, short) = (format!("{poll}&wait_ms=50000"), format!("{poll}&wait_ms=1"));
     // A short poll may take the slot of a long one that arrives meanwhile, so the flood goes on until it is complete.
     let mut flood = Vec::from_iter((0..255).map(|_| ask(node, "noisy", &long)));
     until("the flood has all slots", || {
         flood.push(ask(node, "noisy", &long));
-        call("noisy", ("GET", &short), "").status == 503
+        // The limit on connections answers 503 too, with another text.
+        call("noisy", ("GET", &short), "").text().contains("cannot serve this change feed now")
     });
     assert_eq!(call("quiet", ("GET", &short), "").status, 200);
 }
