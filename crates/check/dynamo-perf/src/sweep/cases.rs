@@ -188,6 +188,8 @@ const REDIS: &[(&[Value], &str, &str)] = &[
     (TYPED, "watch", "KEY"),
     (SET, "eval eval_ro", "return(redis.call('smembers',KEYS[1])) 1 KEY"),
     (NONE, "eval", "repeat(tostring)(1)until(false) 0"),
+    (NONE, "eval", "SCRIPT 0"),
+    (NONE, "script|load", "SCRIPT"),
     (SET, "evalsha evalsha_ro", "0000000000000000000000000000000000000000 1 KEY"),
     (NONE, "script|load script|exists echo ping config|get client|setname auth", "VALUE"),
     (NONE, "client|setinfo", "lib-name VALUE"),
@@ -237,10 +239,10 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (NONE, "get_bucket", "GET /v1/buckets/other", ""),
     (NONE, "put_bucket", "PUT /v1/buckets/other", "{}"),
     (NONE, "get_measurements", "GET /v1/buckets/other/measurements", ""),
-    (NONE, "plan_change", "POST /v1/cluster/plan", "{}"),
-    (NONE, "commit_change", "POST /v1/cluster/commit", "{}"),
+    (NONE, "plan_change", "POST /v1/cluster/plan", r#"{"changes":[{"reweight":{"node":"node-1","weight":2}}]}"#),
+    (NONE, "commit_change", "POST /v1/cluster/commit", r#"{"changes":[{"reweight":{"node":"node-1","weight":2}}],"plan":"00000000000000000000000000000000"}"#),
     (NONE, "cancel_transfers", "POST /v1/cluster/cancel", ""),
-    (NONE, "force_change", "POST /v1/cluster/force", "{}"),
+    (NONE, "force_change", "POST /v1/cluster/force", r#"{"given_up":[]}"#),
     (NONE, "revoke_certificate", "POST /v1/cluster/revocations", "VALUE"),
     (NONE, "list_revocations", "GET /v1/cluster/revocations", ""),
     (NONE, "list_transfers", "GET /v1/transfers", ""),
@@ -254,6 +256,7 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (NONE, "get_description", "GET /v1/openapi.json", ""),
     (NONE, "get_page", "GET /", ""),
     (NONE, "sign_in", "POST /sign-in", "VALUE"),
+    (NONE, "sign_in", "POST /sign-in", "token=unknown"),
     (NONE, "sign_out", "POST /sign-out", ""),
 ];
 
@@ -299,8 +302,8 @@ const NATIVE: &[(&[Value], &str, Make)] = &[
     (NONE, "Cluster", |_, _| Request::Cluster),
     (NONE, "Ring", |_, _| Request::Ring),
     (NONE, "Transfers", |_, _| Request::Transfers),
-    (NONE, "PlanChange", |_, _| Request::PlanChange { changes: leave() }),
-    (NONE, "CommitChange", |_, _| Request::CommitChange { changes: leave(), plan: 0 }),
+    (NONE, "PlanChange", |_, _| Request::PlanChange { changes: reweight() }),
+    (NONE, "CommitChange", |_, _| Request::CommitChange { changes: reweight(), plan: 0 }),
     (NONE, "CancelMoves", |_, _| Request::CancelMoves),
     (NONE, "ForceMoves", |_, _| Request::ForceMoves { given_up: Vec::new(), commit: false }),
     (NONE, "Revocations", |_, _| Request::Revocations),
@@ -332,8 +335,9 @@ fn settings() -> BucketSettings {
     )
 }
 
-fn leave() -> Vec<ClusterChange> {
-    vec![ClusterChange::Leave { node: "node-1".into() }]
+/// A change that any cluster can plan. Its commits name another plan, and so change nothing.
+fn reweight() -> Vec<ClusterChange> {
+    vec![ClusterChange::Reweight { node: "node-1".into(), weight: 2 }]
 }
 
 /// One case for each request and each of its values.

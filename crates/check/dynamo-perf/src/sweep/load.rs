@@ -44,10 +44,11 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 const FIRST_REPLY: &str = "+OK\r\n";
 const LAST_REPLY: &[u8] = b"$9\r\nlast word\r\n";
 /// The replies of a node that has not understood a case, or has not served it.
-const FAILURES: [&str; 11] = [
+const FAILURES: [&str; 12] = [
     "-ERR syntax",
     "-ERR wrong number",
     "-ERR unknown",
+    "HTTP/1.1 400",
     "HTTP/1.1 405",
     "-TRYAGAIN",
     "-ERR overloaded",
@@ -189,8 +190,8 @@ fn first_burst(frames: &mut impl Iterator<Item = Bytes>) -> Vec<Bytes> {
 
 /// The words of a command. `KEY` is the key, and `OTHER` another one. `KEYS` is the key `count` times, `COUNT`
 /// that number, `NAMES` as many different keys, and `ENTRIES` as many keys with values.
-/// `VALUE` is the largest one. `MEMBERS` are many, which `FIELDS` and `SCORES` pair with a number. A number
-/// before `/SHRINK` shrinks with the values.
+/// `VALUE` and `SCRIPT` are the largest ones. `MEMBERS` are many, which `FIELDS` and `SCORES` pair with a number. A
+/// number before `/SHRINK` shrinks with the values.
 fn words(Load { stage, case, target, .. }: Load<'_>, template: &str, count: usize) -> Vec<Bytes> {
     let (key, one) = (target.name.key.as_bytes().clone(), Bytes::from("1"));
     let members = target.members.iter().cloned();
@@ -205,6 +206,7 @@ fn words(Load { stage, case, target, .. }: Load<'_>, template: &str, count: usiz
             "COUNT" => vec![count.to_string().into()],
             "ENTRIES" => (0..count.div_ceil(2)).flat_map(|_| [key.clone(), one.clone()]).collect(),
             "VALUE" => vec![target.value.clone()],
+            "SCRIPT" => vec!["type(1) ".repeat((8 << 10) / stage.shrink).into()],
             "MEMBERS" => members.clone().collect(),
             "FIELDS" => members.clone().flat_map(|field| [field, one.clone()]).collect(),
             "SCORES" => members.clone().flat_map(|member| [one.clone(), member]).collect(),
