@@ -165,7 +165,7 @@ fn faults_group() -> Vec<Check> {
 fn limits_group() -> Vec<Check> {
     let with_counted_node = &[Build::Programs, Build::PerfRunner, Build::CountedNode];
     vec![
-        // Two minutes of the steady lives, and then a full disk.
+        // The shortest run of the steady lives, and then a full disk.
         command(Exclusive, "soak --profile dev --time=2min").after(WITH_PERF),
         function(Exclusive, "sweep", perf::sweep_briefly).after(with_counted_node),
     ]

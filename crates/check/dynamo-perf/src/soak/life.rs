@@ -38,6 +38,10 @@ impl Life {
         }
     }
 
+    pub(super) fn has_expiry(self) -> bool {
+        matches!(self, Self::Sessions | Self::Mixed)
+    }
+
     /// The smallest write buffer brings plateaus early. The trickle has a larger one, because
     /// frequent flushes would hide whatever piles up between two of them.
     pub(super) fn write_buffer_bytes(self) -> u64 {

@@ -19,7 +19,7 @@ const TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 #[derive(Debug, Clone, clap::Args)]
 #[command(args_override_self = true)]
 pub struct SoakOptions {
-    /// The time of the steady lives, such as `2min` or `1h`. Pauses add up to 3 minutes if it is under `18min`.
+    /// The time of the steady lives, such as `2min` or `1h`. Pauses are extra, so the shortest run takes about 8 minutes.
     #[arg(long, default_value = "10min", value_parser = time)]
     pub(super) time: Duration,
     /// The lives to run, separated by commas; all by default.

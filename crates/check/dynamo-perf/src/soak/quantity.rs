@@ -75,8 +75,6 @@ impl Quantity {
             // thread. The amounts cover the scheduler's noise where there is hardly any work.
             Self::BusyCpu => (0.02, 1.0),
             Self::IdleCpu => (0.01, 1.0),
-            // Keys expire and are collected during these quiet moments, more of them as a life warms up.
-            Self::IdleTraffic if matches!(life, Life::Sessions | Life::Mixed) => (1024.0, 0.5),
             // A quiet moment may catch more or fewer rounds of gossip and of anti-entropy.
             Self::IdleTraffic => (1024.0, 0.3),
             // Counters take more digits, and each of the three nodes may add an actor.

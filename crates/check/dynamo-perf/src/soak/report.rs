@@ -14,7 +14,7 @@ pub(super) const HEADING: &str = "quantity|early|middle|late|may rise by|verdict
 /// What was measured in one life.
 #[derive(Debug, Default)]
 pub(super) struct Samples {
-    /// One sample for each round.
+    /// One sample for each round. The idle traffic has another for each rest.
     series: BTreeMap<Quantity, Vec<f64>>,
     /// Quantities that are measured only twice, early and late.
     pairs: BTreeMap<Quantity, [f64; 2]>,

@@ -45,6 +45,10 @@ const QUIET_SHARE: f64 = 0.2;
 /// A quiet moment spans at least eight periods of gossip and anti-entropy. In a shorter one, chance
 /// decides how many exchanges it catches. The time that this adds does not count towards `--time`.
 const QUIET_MIN: Duration = Duration::from_secs(4);
+/// A life with expiring keys rests after this many rounds, so that each quarter has an idle sample.
+const REST_ROUNDS: usize = SAMPLES_MIN / 4;
+/// Keys expire within 6 s, and their collection waits for two readings of the clocks, 5 s apart.
+const REST: Duration = Duration::from_secs(16);
 /// A life ends once a node has used this much memory, ten times what a healthy one needs.
 const MEMORY_BYTES_MAX: u64 = 512 * MEBIBYTE;
 /// How long a node may take until it is ready, even on a busy machine.
@@ -103,6 +107,10 @@ impl Run<'_> {
             self.round(busy, quiet.max(QUIET_MIN)).await?;
             end += QUIET_MIN.saturating_sub(quiet);
             self.samples.rounds += 1;
+            if self.life.has_expiry() && self.samples.rounds.is_multiple_of(REST_ROUNDS) {
+                self.rest().await?;
+                end += REST + QUIET_MIN;
+            }
             if self.life == Life::Restarts {
                 if self.samples.rounds.is_multiple_of(2) {
                     self.cluster.stop(RESTARTED).await?;
@@ -169,6 +177,17 @@ impl Run<'_> {
             self.samples.push(Quantity::Context, bytes as f64);
         }
         self.sample_metrics().await
+    }
+
+    /// Samples the idle traffic once the expired keys are collected. Until then, collection sends
+    /// clock reports in most quiet moments, and each restart of a node makes those longer.
+    async fn rest(&mut self) -> Result<()> {
+        clock::pass(REST).await;
+        let (sent, began) = (self.bytes_sent().await?, clock::now());
+        clock::pass(QUIET_MIN).await;
+        let idle_bytes = self.bytes_sent().await? - sent;
+        self.samples.push(Quantity::IdleTraffic, idle_bytes / clock::seconds_since(began));
+        Ok(())
     }
 
     /// Kills, pauses or wipes a node, in turn. Until the cluster has recovered, requests may need retries.
