@@ -243,7 +243,7 @@ const HTTP: &[(&[Value], &str, &str, &str)] = &[
     (NONE, "commit_change", "POST /v1/cluster/commit", r#"{"changes":[{"reweight":{"node":"node-1","weight":2}}],"plan":"00000000000000000000000000000000"}"#),
     (NONE, "cancel_transfers", "POST /v1/cluster/cancel", ""),
     (NONE, "force_change", "POST /v1/cluster/force", r#"{"given_up":[]}"#),
-    (NONE, "revoke_certificate", "POST /v1/cluster/revocations", "VALUE"),
+    (NONE, "revoke_certificate", "POST /v1/cluster/revocations", "CERTIFICATE"),
     (NONE, "list_revocations", "GET /v1/cluster/revocations", ""),
     (NONE, "list_transfers", "GET /v1/transfers", ""),
     (NONE, "get_cluster", "GET /v1/cluster", ""),

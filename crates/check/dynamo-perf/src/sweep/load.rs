@@ -14,7 +14,8 @@ use bytes::Bytes;
 use dynamo_chaos::clock::{now, pass};
 use dynamo_messages::Reply;
 use dynamo_testbed::redis::command;
-use dynamo_transport::EndpointConfig;
+use dynamo_transport::certificates::Authority;
+use dynamo_transport::{EndpointConfig, PeerName};
 use dynamo_types::RequestId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -154,7 +155,7 @@ fn start_clients(
         Form::Redis(words) => (stage.redis_address(FIRST)?, redis_requests(load, words, repeats)),
         Form::Http(line, body) => {
             let request = |is_last| http_request(line, body, target, is_last);
-            let requests = [request(false).repeat(repeats - 1), request(true)].concat();
+            let requests = [request(false)?.repeat(repeats - 1), request(true)?].concat();
             (stage.http_address()?, requests.into())
         }
         Form::Native(make) => {
@@ -251,7 +252,7 @@ fn redis_requests(load: Load<'_>, template: &str, repeats: usize) -> Bytes {
 
 /// In the request line, `BUCKET` and `KEY` are those of the target. In the body, `VALUE` is the largest one,
 /// and `MEMBERS` are many strings.
-fn http_request(line: &str, body: &str, target: &Target, is_last: bool) -> Vec<u8> {
+fn http_request(line: &str, body: &str, target: &Target, is_last: bool) -> Result<Vec<u8>> {
     let line = line
         .replace("BUCKET", target.name.bucket.as_str())
         .replace("KEY", &target.name.key.to_string())
@@ -290,6 +291,11 @@ fn http_request(line: &str, body: &str, target: &Target, is_last: bool) -> Vec<u
         // After absent keys, the node expects small objects, and reads many concurrently.
         "LATE_KEYS" => multi_get(8),
         "VALUE" => target.value.to_vec(),
+        "CERTIFICATE" => {
+            let (role, name) = (dynamo_transport::Role::Client, PeerName::new("nobody")?);
+            let certificate = Authority::create("other")?.issue(role, &name)?.certificate_pem;
+            serde_json::json!({ "certificate": certificate }).to_string().into()
+        }
         _ if body.contains("MEMBERS") => body.replace("MEMBERS", &members()).into_bytes(),
         _ => body.into(),
     };
@@ -297,7 +303,7 @@ fn http_request(line: &str, body: &str, target: &Target, is_last: bool) -> Vec<u
     let head = format!(
         "{line} HTTP/1.1\r\nHost: localhost\r\nConnection: {connection}\r\nContent-Length: {length}\r\n\r\n"
     );
-    [head.into_bytes(), body].concat()
+    Ok([head.into_bytes(), body].concat())
 }
 
 /// Sends the requests, and reads until the last reply or the end of the stream. Returns the first replies.
